@@ -10,6 +10,7 @@ use strongroom_protocol::tls::TlsError;
 use strongroom_util::error::{sentence, without_number};
 
 const ADMINISTRATOR: &str = if cfg!(windows) { "administrator" } else { "root" };
+const SYSTEM_LOG: &str = if cfg!(windows) { "the System event log" } else { "`journalctl -k`" };
 
 /// A problem of the agent. Its text has no secret: it is stored, logged and reported.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -48,17 +49,32 @@ pub(super) fn about(volume: &str, text: impl std::fmt::Display) -> String {
     format!("{}: {text}", volume.trim_end_matches(':'))
 }
 
-/// Attaches the path to an I/O error.
+/// Attaches the path and a next step to an I/O error.
 pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> AgentError {
     move |error| {
-        let text = format!("{}: {}", path.display(), without_number(&error));
-        match error.kind() {
-            io::ErrorKind::NotFound | io::ErrorKind::IsADirectory => AgentErrorKind::Invalid.because(text),
+        let (kind, advice) = match error.kind() {
+            io::ErrorKind::NotFound => (AgentErrorKind::Invalid, "Check the path, and try again".to_owned()),
+            io::ErrorKind::IsADirectory => (AgentErrorKind::Invalid, "Give the path of a file".to_owned()),
             io::ErrorKind::PermissionDenied => {
-                AgentErrorKind::Invalid.because(format!("{text}. Run the command as {ADMINISTRATOR}"))
+                (AgentErrorKind::Invalid, format!("Run the command as {ADMINISTRATOR}"))
             }
-            _ => AgentErrorKind::Failed.because(text),
-        }
+            io::ErrorKind::StorageFull => {
+                (AgentErrorKind::Failed, "Free some space there. It is then safe to try again".to_owned())
+            }
+            io::ErrorKind::ReadOnlyFilesystem => (
+                AgentErrorKind::Failed,
+                format!(
+                    "The agent must write there. Look for disk errors in {SYSTEM_LOG}, and make the disk \
+                     writable. It is then safe to try again"
+                ),
+            ),
+            _ => (
+                AgentErrorKind::Failed,
+                format!("Check what is at this path, look for disk errors in {SYSTEM_LOG}, and try again"),
+            ),
+        };
+        let cause = without_number(&error);
+        kind.because(format!("{}: {}. {advice}", path.display(), cause.trim_end_matches('.')))
     }
 }
 

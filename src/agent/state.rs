@@ -205,8 +205,9 @@ impl AgentState {
         };
         serde_json::from_slice(&text).ok().filter(|state: &Self| state.version == VERSION).ok_or_else(|| {
             Failed.because(format!(
-                "the agent's state file {} is damaged or was written by a newer version. Update the agent, \
-                 or delete the file so that the agent takes over the volumes again",
+                "the agent's state file {} is damaged or was written by a newer version. If a newer agent \
+                 was installed before, install it again. Otherwise delete the file, and the agent takes \
+                 over the volumes again. Escrowed keys stay in the cluster",
                 path.display()
             ))
         })

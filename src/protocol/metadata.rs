@@ -91,8 +91,8 @@ impl fmt::Display for TraceId {
 /// The error for a text that is no trace id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a request ID must consist of 1 to {REQUEST_ID_MAX_BYTES} letters, digits, hyphens, underscores and \
-     dots"
+    "a request ID must consist of 1 to {REQUEST_ID_MAX_BYTES} letters (A to Z), digits, hyphens, \
+     underscores and dots"
 )]
 pub struct Malformed;
 

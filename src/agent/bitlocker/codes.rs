@@ -54,7 +54,8 @@ pub(super) fn cause(code: u32) -> Option<&'static str> {
         }
         0x8004_1003 | 0x8007_0005 => "access to BitLocker is denied. Run the command as administrator",
         0x8007_0002 | 0x8031_0012 => {
-            "the disk has no separate system partition, which BitLocker needs. Create one with `bdehdcfg`"
+            "the disk has no separate system partition, which BitLocker needs. Create one with `bdehdcfg \
+             -target default`, and restart the computer"
         }
         0x8007_0057 => {
             "Windows rejected a BitLocker parameter. Check the encryption method and the TPM settings in \

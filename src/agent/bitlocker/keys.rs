@@ -128,14 +128,17 @@ impl<C: Cluster> VolumeWork<'_, C> {
             return Err(NeedsPerson
                 .because(format!(
                     "the cluster refuses to escrow the new recovery password {refused}, so the agent adds \
-                     no other. Check in the portal whether this key ID belongs to another computer"
+                     no other. Ask a security officer to search for this key ID in the portal: it may be \
+                     filed under another computer"
                 ))
                 .into());
         }
         if self.facts.passwords().len() >= PASSWORDS_MAX {
+            let drive = self.drive_name();
             let why = format!(
-                "the drive has reached the limit of {PASSWORDS_MAX} recovery passwords. Remove some with \
-                 `manage-bde -protectors -delete`"
+                "the drive has reached the limit of {PASSWORDS_MAX} recovery passwords. List them with \
+                 `manage-bde -protectors -get {drive}`, and remove an old one with `manage-bde -protectors \
+                 -delete {drive} -id ID`. Keep the one that `strongroom agent status` shows"
             );
             return Err(NeedsPerson.because(why).into());
         }

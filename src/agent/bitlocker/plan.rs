@@ -121,8 +121,9 @@ impl<C: Cluster> VolumeWork<'_, C> {
                 cause(self.facts.hardware_test.1).map(|cause| format!(" ({cause})")).unwrap_or_default();
             let drive = self.drive_name();
             format!(
-                "the computer has failed BitLocker's hardware test{cause}. Fix the cause, then run \
-                 `strongroom agent encrypt {drive}` to repeat the test"
+                "the computer has failed BitLocker's hardware test{cause}. If the cause is not clear, check \
+                 the TPM in `tpm.msc` and the BitLocker-API event log. When it is fixed, run `strongroom \
+                 agent encrypt {drive}` to repeat the test"
             )
         } else {
             return Ok(());
@@ -175,7 +176,8 @@ impl<C: Cluster> VolumeWork<'_, C> {
             return Err(NeedsPerson
                 .because(
                     "group policy allows no PIN, but the TPM alone is not sufficient for this drive. Allow \
-                     a PIN in \"Require additional authentication at startup\"",
+                     a PIN in \"Require additional authentication at startup\", under BitLocker Drive \
+                     Encryption > Operating System Drives",
                 )
                 .into());
         } else if !self.may_begin() {

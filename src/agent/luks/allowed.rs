@@ -18,7 +18,7 @@ impl AgentState {
             ))),
             _ if needed == MayChange::Everything && self.luks.is_exempt => Err(Denied.because(
                 "this computer is exempt from encryption, so the agent does not encrypt it. Ask a security \
-                 officer to revoke the exemption",
+                 officer to revoke the exemption with `strongroom compliance exempt revoke COMPUTER`",
             )),
             _ => Ok(()),
         }

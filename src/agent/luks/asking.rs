@@ -97,8 +97,9 @@ impl Agent {
                 if outcome == Outcome::Unfit {
                     let (shortest, longest) = (rule.shortest, rule.longest);
                     return Err(Invalid.because(format!(
-                        "the {name} must have {shortest} to {longest} ASCII characters, and must differ \
-                         from the recovery key. Run the command again, and choose another"
+                        "the {name} must have {shortest} to {longest} ASCII characters (no accents or \
+                         umlauts), and must differ from the recovery key. Run the command again, and choose \
+                         another"
                     )));
                 }
             }

@@ -89,8 +89,9 @@ pub(super) fn volume_on(device: &Path) -> Result<Option<Uuid>, AgentError> {
         _ if !binary.starts_with(MAGIC) => Ok(None),
         Some(Ok(uuid)) => Ok(Some(uuid)),
         _ => Err(Invalid.because(format!(
-            "the LUKS header of {} is damaged. Check the disk, and restore the header from a backup if you \
-             have one",
+            "the LUKS header of {} is damaged. The header holds the disk's keys, so if the disk is still \
+             unlocked, back up its data before you restart. If you have a backup of the header, restore it \
+             with `sudo cryptsetup luksHeaderRestore DEVICE --header-backup-file FILE`",
             device.display()
         ))),
     }

@@ -53,8 +53,9 @@ impl KeyFiles {
             .map_err(at(&dir))?;
         if made.uid() != user.as_raw() || made.mode() & 0o077 != 0 || !is_in_memory(&dir) {
             return Err(Invalid.because(format!(
-                "the folder {} is not safe for temporary keys. Set runtime_dir to a folder on a memory file \
-                 system (tmpfs) that only this user can open (mode 0700)",
+                "the folder {} is not safe for temporary keys. In the agent's configuration file, set \
+                 runtime_dir to a folder on a memory file system (tmpfs) that only this user can open (mode \
+                 0700), such as /run/strongroom-agent",
                 dir.display()
             )));
         }

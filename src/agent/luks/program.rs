@@ -42,7 +42,8 @@ pub(super) async fn run_within(limit: Duration, command: &mut Command) -> Result
                 .because(format!("cannot run {name}: {}. Check that it is installed", without_number(&error)))
         }),
         Err(_) => Err(Failed.because(format!(
-            "{name} did not finish within {} seconds. Check the disk and the system log, then try again",
+            "{name} did not finish within {} seconds. Look for disk errors in `journalctl -k`, then try \
+             again",
             limit.as_secs()
         ))),
     }
@@ -62,9 +63,11 @@ pub(super) fn checked(output: Output, command: &Command) -> Result<Vec<u8>, Agen
         (command.as_std().get_program(), command.as_std().get_args().next().unwrap_or_default());
     let stderr = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
     Err(Failed.because(format!(
-        "{} {} failed ({}): {stderr}",
+        "{} {} failed ({}): {}. If that does not explain it, look for errors in `journalctl -e`. Then try \
+         again",
         name.display(),
         action.display(),
-        output.status
+        output.status,
+        if stderr.is_empty() { "it gave no reason" } else { stderr.trim_end_matches('.') }
     )))
 }

@@ -251,7 +251,8 @@ fn register_volume(state: &mut AgentState, device: &Path) -> Result<usize, Agent
     let Some(volume) = volume_on(&device)? else {
         return waiting_order(state, &device).ok_or_else(|| {
             Invalid.because(format!(
-                "{name} is not encrypted. To encrypt it, use `sudo strongroom agent encrypt`"
+                "{name} is not encrypted. To encrypt it, use `sudo strongroom agent encrypt {name} \
+                 --new-passphrase`"
             ))
         });
     };
@@ -262,8 +263,9 @@ fn register_volume(state: &mut AgentState, device: &Path) -> Result<usize, Agent
     // Each would replace the key of the other, round after round.
     if volume_on(&known.device) == Ok(Some(volume)) && !is_same_device(&known.device, &device) {
         return Err(Invalid.because(format!(
-            "{name} has the same LUKS UUID as {}, so it is probably a copy. Give it its own UUID with \
-             `cryptsetup luksUUID --uuid`",
+            "{name} has the same LUKS UUID as {}, so it is probably a copy. Disconnect it, or give the copy \
+             its own UUID with `sudo cryptsetup luksUUID --uuid $(uuidgen) DEVICE`, which keeps its data \
+             and keys",
             known.device.display()
         )));
     }

@@ -121,8 +121,11 @@ fn read<T: DeserializeOwned + Default>(path: &Path) -> Result<T, AgentError> {
 }
 
 fn damaged(path: &Path) -> AgentError {
-    Failed
-        .because(format!("the PowerShell module's file {} is damaged. Correct or delete it", path.display()))
+    Failed.because(format!(
+        "the PowerShell module's file {} is damaged, so the agent cannot read the settings that it takes \
+         over from the module. Restore the file from a backup, or correct its JSON, and try again",
+        path.display()
+    ))
 }
 
 #[cfg(test)]

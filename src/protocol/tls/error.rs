@@ -154,7 +154,10 @@ pub enum CertificateFault {
         holder(found)
     )]
     OtherNode { found: Identity, meant: NodeId },
-    #[error("is revoked. Its owner needs a new certificate")]
+    #[error(
+        "is revoked. Its owner needs a new certificate, and can ask a Strongroom administrator for an \
+         invitation or an enrolment key"
+    )]
     Revoked,
     #[error(
         "was not issued by a CA that this host trusts. Check that it is from the right cluster, and that \

@@ -64,9 +64,9 @@ impl VolumeWork<'_> {
         if draft.exists() {
             if self.order().head != Some(head_digest(&device)?) {
                 return Err(Failed.because(format!(
-                    "the device has changed since its encryption was interrupted. Its last 16 MiB may hold \
-                     the only good copy of its first 16 MiB, so the agent does not continue while {} \
-                     exists. Make an image of the device and check its data before you delete that file",
+                    "the device has changed since its encryption was interrupted, so the agent has stopped: \
+                     continuing could destroy data. Do not write to the device, and do not delete {} yet. \
+                     Follow \"If an interrupted encryption cannot continue\" in the manual",
                     draft.display()
                 )));
             }
@@ -98,7 +98,8 @@ impl VolumeWork<'_> {
             )),
             None if self.state.may_change.is_some() => Err(Invalid.because(
                 "encryption has not started, because you would have no key of your own to unlock the \
-                 device. Run `sudo strongroom agent encrypt` with --new-passphrase or --new-key-file",
+                 device. Run `sudo strongroom agent encrypt DEVICE` with --new-passphrase or --new-key-file \
+                 FILE",
             )),
             _ => Ok(()),
         }

@@ -95,9 +95,9 @@ impl<'a> VolumeWork<'a> {
             LuksVolume { tpm_refuses: false, .. } => Ok(()),
             LuksVolume { cannot_enrol_tpm: false, .. } => Err(self.needs_person(self.tpm_topic())),
             _ => Err(Failed.because(
-                "the TPM no longer opens the disk, and could not be enrolled again. To retry, run `sudo \
-                 strongroom agent rotate`. To stop using the TPM, run `systemd-cryptenroll \
-                 --wipe-slot=tpm2` and `sudo strongroom agent rotate --new-hardware`",
+                "the TPM no longer opens the disk, and could not be enrolled again. Until it is repaired, \
+                 each start needs a passphrase or the recovery key. Run `sudo strongroom agent rotate` to \
+                 retry, or see \"If the TPM no longer unlocks the drive\" in the manual",
             )),
         }
     }
@@ -229,10 +229,7 @@ impl<'a> VolumeWork<'a> {
         // Find the slot and the unlocker before the escrow. A key that cannot be added to the volume would only mislead the
         // help desk.
         let slot = header.free_slots().next().ok_or_else(|| {
-            Failed.because(
-                "all LUKS key slots are in use, so no recovery key can be added. Free one with `cryptsetup \
-                 luksKillSlot`",
-            )
+            self.lacks_slots("all LUKS key slots are in use, so no recovery key can be added")
         })?;
         let unlocker = self.unlocker().await?;
         let key = self.escrow_next(slot).await?;
@@ -269,6 +266,16 @@ impl<'a> VolumeWork<'a> {
         Ok(file)
     }
 
+    /// The error for a full header. It advises `luksRemoveKey`, which cannot remove the escrowed key by a mistyped number.
+    fn lacks_slots(&self, problem: &str) -> AgentError {
+        Failed.because(format!(
+            "{problem}. Each passphrase or key of the disk takes one slot. Run `sudo cryptsetup \
+             luksRemoveKey {}` and type a passphrase that nobody needs, which removes only that one. Then \
+             try again. If you know none, see \"Free a LUKS key slot\" in the manual",
+            self.cryptsetup.device.display()
+        ))
+    }
+
     /// Gives the slot of `key` its token, if there is such a slot.
     async fn write_token(&self, key: Option<&AgentKey>) -> Result<(), AgentError> {
         let Some((key, slot)) = key.and_then(|key| Some((key, key.slot?))) else { return Ok(()) };
@@ -301,8 +308,8 @@ impl<'a> VolumeWork<'a> {
             Ok(())
         } else {
             Err(Failed.because(
-                "the new recovery key does not open the volume, so no old key was removed. Check the disk, \
-                 then run `sudo strongroom agent rotate` again",
+                "the new recovery key does not open the volume, so no old key was removed. Look for disk \
+                 errors in `journalctl -k`, then run `sudo strongroom agent rotate` again",
             ))
         }
     }

@@ -37,10 +37,7 @@ impl VolumeWork<'_> {
         self.unlocker().await?;
         self.ensure_own_key().await?;
         if self.volume().luks.own_key.is_none() && !self.is_opened_by_crypttab() {
-            return Err(Failed.because(
-                "the agent needs two free LUKS key slots. List the slots with `cryptsetup luksDump`, and \
-                 remove keys that nobody needs with `cryptsetup luksKillSlot`",
-            ));
+            return Err(self.lacks_slots("the agent needs two free LUKS key slots"));
         }
         Ok(())
     }

@@ -224,17 +224,16 @@ impl VolumeWork<'_> {
         self.luks().passphrases.retain(is_unchanged);
         // One slot is for the next recovery key.
         if header.free_slots().count() + self.volume().luks.passphrases.len() < 2 {
-            return Err(Failed.because(
-                "no LUKS key slot is free for a new passphrase. Free one with `cryptsetup luksKillSlot`",
-            ));
+            return Err(self.lacks_slots("no LUKS key slot is free for a new passphrase"));
         }
         let slot = self.ensure_free_slot(&by).await?;
         self.cryptsetup.add_key(&Unlocker::Key(by), new, None).await?;
         let digest = self.cryptsetup.header().await?.slot_digest(&device, slot)?;
         if digest.is_none() || !self.cryptsetup.opens(new, Some(slot)).await? {
             return Err(Failed.because(
-                "the new passphrase was added, but does not open the volume. Check the disk, and set the \
-                 passphrase again",
+                "the new passphrase was added, but does not open the volume. Keep the recovery key at hand, \
+                 look for disk errors in `journalctl -k`, and set the passphrase again with `strongroom \
+                 agent answer`",
             ));
         }
         tracing::info!(device = %device.display(), slot, "a user has set a new passphrase");
@@ -250,9 +249,7 @@ impl VolumeWork<'_> {
             return Ok(free);
         }
         let oldest = self.volume().luks.passphrases.first().map(|(slot, _)| *slot);
-        let oldest = oldest.ok_or_else(|| {
-            Failed.because("all LUKS key slots are in use. Free one with `cryptsetup luksKillSlot`")
-        })?;
+        let oldest = oldest.ok_or_else(|| self.lacks_slots("all LUKS key slots are in use"))?;
         self.cryptsetup.remove_slot(oldest, Some(remaining)).await?;
         self.luks().passphrases.remove(0);
         Ok(oldest)

@@ -85,10 +85,12 @@ impl VolumeWork<'_> {
         let lost = self.enrolment().filter(|lost| lost.needs_pin == needs_pin).map(|lost| &lost.registers);
         let registers = old.last().map(|newest| &newest.registers).or(lost).cloned();
         let registers = registers.ok_or_else(|| {
-            Failed.because(
-                "the volume no longer has a TPM key slot that the agent could renew. Enrol the TPM with \
-                 `systemd-cryptenroll`",
-            )
+            Failed.because(format!(
+                "the volume is no longer set up to unlock with the TPM, so the agent has nothing to renew. \
+                 To set that up again, run `sudo systemd-cryptenroll --tpm2-device=auto --tpm2-pcrs=7{} {}`",
+                if needs_pin { " --tpm2-with-pin=yes" } else { "" },
+                self.cryptsetup.device.display()
+            ))
         })?;
         let mut enrolment = Enrolment { registers: registers.clone(), needs_pin, old: Vec::new() };
         for TpmSlot { slot, .. } in &old {

@@ -45,7 +45,8 @@ pub(crate) fn held_key(profile: &Path) -> Result<Option<HeldKey>, AgentError> {
         let (key, cert) = (key.display(), cert.display());
         error.kind.because(format!(
             "cannot load this device's private key: {error}. If the key is permanently lost, delete {key} \
-             and {cert}, and enrol again"
+             and {cert}, and enrol again with `strongroom agent enrol --key-file FILE`, where FILE has an \
+             enrolment key"
         ))
     })
 }
@@ -93,7 +94,13 @@ fn computer(ca: &ClusterCa, issuer: Option<&str>) -> Result<Tls, AgentError> {
         ClusterCa::Given(certificates) => pem(certificates),
         ClusterCa::File(path) => fs::File::open(path)
             .and_then(|file| io::read_to_string(io::Read::take(Utf8::new(file), CA_FILE_MAX_BYTES)))
-            .map_err(|error| Invalid.because(format!("ClusterCa: {}: {error}", path.display())))?
+            .map_err(|error| {
+                Invalid.because(format!(
+                    "ClusterCa: {}: {}. Set ClusterCa to a readable file with the cluster's CA certificate",
+                    path.display(),
+                    strongroom_util::error::without_number(&error).trim_end_matches('.')
+                ))
+            })?
             .into_bytes(),
     };
     let (host, all) = (name_to_enrol()?, Stored::all(PERSONAL)?);

@@ -72,7 +72,12 @@ fn run_program(name: &str, arguments: &[&str]) -> Result<(), AgentError> {
         let said = String::from_utf8_lossy(&said).split_whitespace().collect::<Vec<_>>().join(" ");
         Err(io::Error::other(format!("{status}: {said}")))
     };
-    run().map_err(|error| Failed.because(format!("{name} failed: {error}")))
+    run().map_err(|error| {
+        Failed.because(format!(
+            "{name} failed: {error}. Check that the agent runs as administrator and that no security \
+             software blocks this Windows program, then try again"
+        ))
+    })
 }
 
 /// Runs `work` on this thread, which it may block.

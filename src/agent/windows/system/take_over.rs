@@ -123,8 +123,13 @@ fn adopt(module: &Module, config: &ModuleConfig, profile: &Path) -> Result<(), A
             stored
         }
         (None, Some(own)) => {
-            link_to_key(own)
-                .map_err(|error| Failed.because(format!(r"LocalMachine\{OWN_STORE}: {error}")))?;
+            link_to_key(own).map_err(|error| {
+                Failed.because(format!(
+                    "cannot link the module's certificate to its private key in the certificate store \
+                     LocalMachine\\{OWN_STORE}: {error}. Check that the agent runs as administrator, and \
+                     try again"
+                ))
+            })?;
             Stored::find(OWN_STORE, |der| der == own)?
         }
         (None, None) => return Ok(()),
