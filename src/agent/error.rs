@@ -91,6 +91,10 @@ impl From<ClientError> for AgentError {
             (ClientError::Conflict(_) | ClientError::Denied(_) | ClientError::NotFound(_), Some(hint)) => {
                 kind.because(format!("{}. {}", error.to_string().trim_end_matches('.'), sentence(&hint)))
             }
+            (ClientError::Unavailable { reached: false, .. }, _) => kind.because(format!(
+                "{}. Check the network or VPN connection, and that the nodes are running",
+                error.to_string().trim_end_matches('.')
+            )),
             _ => kind.because(error),
         }
     }
