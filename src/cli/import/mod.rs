@@ -119,7 +119,7 @@ pub(super) struct FileArgs {
     #[arg(long, value_name = "FILE")]
     rejected_out: Option<PathBuf>,
     /// Map a field to a column of the file, for example machine="Asset tag". May be repeated.
-    #[arg(long, value_name = "COLUMN=NAME")]
+    #[arg(long, value_name = "FIELD=COLUMN")]
     map: Vec<ColumnMapping>,
     /// The key type for rows that do not specify one. By default, BitLocker, LUKS and FileVault recovery keys
     /// are recognised by their format.
