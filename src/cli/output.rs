@@ -15,7 +15,7 @@ use super::failure::Failure;
 
 /// Columns of a terminal.
 pub(super) const WIDTH: usize = 80;
-/// A node that has not seen a quorum for this long is no longer described as in contact with the cluster.
+/// A node that has not seen a quorum for this long is no longer described as in contact with one.
 const IN_CONTACT_MAX_MS: u64 = 10_000;
 
 /// How results are printed.
@@ -187,7 +187,7 @@ pub fn freshness(freshness: Option<&proto::Freshness>) -> String {
     match (consistency.as_str(), *quorum_age_ms) {
         ("quorum", _) => format!("answered by node {node}; up to date"),
         ("local", Some(..IN_CONTACT_MAX_MS)) if *leader_known => {
-            format!("answered by node {node} from its own copy; it is in contact with the cluster")
+            format!("answered by node {node} from its own copy; it is in contact with a quorum")
         }
         (_, Some(ms)) => format!("answered by node {node}; may be out of date: no quorum for {}", age(ms)),
         (_, None) => format!("answered by node {node}; may be out of date: no quorum since it started"),
@@ -324,7 +324,7 @@ mod tests {
         (answer.consistency, answer.leader_known) = ("local".into(), true);
         assert!(freshness(Some(&answer)).contains("may be out of date"));
         answer.quorum_age_ms = Some(40);
-        assert!(freshness(Some(&answer)).ends_with("its own copy; it is in contact with the cluster"));
+        assert!(freshness(Some(&answer)).ends_with("its own copy; it is in contact with a quorum"));
         answer.consistency = "quorum".into();
         assert_eq!(freshness(Some(&answer)), "answered by node 2; up to date");
     }

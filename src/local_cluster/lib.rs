@@ -62,8 +62,8 @@ pub enum LocalClusterError {
     /// The plan is invalid.
     #[error("{0}")]
     Invalid(#[from] Invalid),
-    #[error("the local cluster timed out after {} seconds while waiting for {what}. Check the log files of \
-        its nodes, and try again", within.as_secs())]
+    #[error("the local cluster timed out after {} seconds while waiting for {what}. This usually means that \
+        the machine is overloaded, so try again. The file node-N/log in the cluster's folder has details", within.as_secs())]
     Late { what: String, within: Duration },
     #[error(
         "no free ports were found on 127.0.0.1. Stop other local clusters, or choose ports with --base-port"

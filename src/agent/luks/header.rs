@@ -90,8 +90,8 @@ pub(super) fn volume_on(device: &Path) -> Result<Option<Uuid>, AgentError> {
         Some(Ok(uuid)) => Ok(Some(uuid)),
         _ => Err(Invalid.because(format!(
             "the LUKS header of {} is damaged. The header holds the disk's keys, so if the disk is still \
-             unlocked, back up its data before you restart. If you have a backup of the header, restore it \
-             with `sudo cryptsetup luksHeaderRestore DEVICE --header-backup-file FILE`",
+             unlocked, back up its data before you restart. Then make an image of the disk, and try \
+             `sudo cryptsetup repair DEVICE`",
             device.display()
         ))),
     }

@@ -51,15 +51,17 @@ impl KeyFiles {
             .create(&dir)
             .and_then(|()| dir.symlink_metadata())
             .map_err(at(&dir))?;
-        if made.uid() != user.as_raw() || made.mode() & 0o077 != 0 || !is_in_memory(&dir) {
-            return Err(Invalid.because(format!(
-                "the folder {} is not safe for temporary keys. In the agent's configuration file, set \
-                 runtime_dir to a folder on a memory file system (tmpfs) that only this user can open (mode \
-                 0700), such as /run/strongroom-agent",
-                dir.display()
-            )));
-        }
-        Ok(Self(dir))
+        let fault = if !is_in_memory(&dir) {
+            "it is not on a memory file system (tmpfs). Set runtime_dir in agent.toml to a folder under /run"
+        } else if made.uid() != user.as_raw() || made.mode() & 0o077 != 0 {
+            "other users can open it. Remove the folder, and the agent creates it again with mode 0700"
+        } else {
+            return Ok(Self(dir));
+        };
+        let dir = dir.display();
+        Err(Invalid.because(format!(
+            "the folder {dir} (runtime_dir) is not safe for temporary keys, because {fault}"
+        )))
     }
 
     pub fn keep(&self, id: KeyId, key: &Secret) -> Result<(), AgentError> {

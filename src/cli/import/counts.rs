@@ -65,8 +65,8 @@ impl RecordCounts {
         }
         if purpose == Purpose::Verify && rejected + self.already_escrowed == 0 {
             return Err(Failure::failed(
-                "nothing was verified, because no recovery key was read. Check that the export includes the \
-                 keys",
+                "nothing was verified, because no recovery key was read. If the source has keys, check that \
+                 the account which reads or exports them is allowed to see them",
             ));
         }
         if purpose == Purpose::Verify && rejected > 0 {

@@ -205,7 +205,7 @@ impl<'a> StatusReport<'a> {
         }
         lines.extend(
             has_more.then(|| {
-                "If that does not help, run this command with --steps for further steps.".to_owned()
+                "If that does not help, `strongroom status --steps` shows further steps.".to_owned()
             }),
         );
         lines

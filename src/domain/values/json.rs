@@ -51,6 +51,12 @@ pub(crate) fn unreadable(field: impl Into<String>, fault: &str) -> Invalid {
             quotation mark is closed.";
         return Invalid::new(field, problem);
     }
+    // A field's own parser has refused the value. It answers with the field's name and what it accepts.
+    if let Some((name, expected)) = fault.split_once(": ")
+        && name.bytes().all(|letter| letter.is_ascii_lowercase() || letter == b'_')
+    {
+        return Invalid::new(field, format!("The value is not valid. Expected {expected}."));
+    }
     let advice = [
         ("expected a string", " Put the value in double quotation marks."),
         ("invalid escape", r" Write each backslash twice, as in CORP\\jane."),

@@ -138,8 +138,7 @@ pub(super) fn find_header<R: Read, H>(
                     1,
                     Invalid::new(
                         "header",
-                        "The header line is missing. Begin the file with the column names, such as \
-                         machine,secret.",
+                        "The header line is missing, because the file is empty. Export the data again.",
                     ),
                 )
             };

@@ -190,9 +190,8 @@ async fn sign_in_settings(service: &Service) -> Result<(), Failure> {
         Some(own) => Ok(Person::any_signed_in_before(view, own.admitted_at)?),
         None => Ok(false),
     });
-    let text = "users cannot sign in on this node with domain accounts or single sign-on, because its \
-        node.toml has no sign-in settings. Copy the [directory] or [web.oidc] section from another node, \
-        and restart this one";
+    let text = "users cannot sign in with domain accounts or single sign-on, because that node's node.toml \
+        has no sign-in settings";
     lasting(is_missing.await?.then(|| text.to_owned()))
 }
 

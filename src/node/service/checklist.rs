@@ -33,7 +33,8 @@ const INSTALL_PFX: &str = "openssl pkcs12 -in portal.pfx -nodes -out /etc/strong
     && mv /etc/strongroom/portal.new /etc/strongroom/portal.pem \
     && sed -i -E -e '/^(cert|key) = \"portal[.]/d' -e '/^\\[web\\]/a cert = \"portal.pem\"\\nkey = \"portal.pem\"' \
     /etc/strongroom/node.toml \
-    && strongroom server --dry-run >/dev/null && systemctl restart strongroom";
+    && strongroom server --dry-run >/dev/null && systemctl restart strongroom \
+    && echo 'The certificate is installed. You can now delete portal.pfx.'";
 /// Follows the lines of [`DIRECTORY_SECTION`]. The service cannot read what root merely copies.
 pub(crate) const INSTALL_DIRECTORY_FILES: &str = "install -o strongroom -m 600 directory-password corp-ca.crt \
     /etc/strongroom/ && strongroom server --dry-run >/dev/null && systemctl restart strongroom \

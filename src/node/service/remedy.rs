@@ -315,7 +315,7 @@ impl Remedy {
             )],
             Self::SignInSettings(node) => {
                 let copy = "copy the [directory] or [web.oidc] section of node.toml, and the files that it \
-                     names, from another node or from your saved copy";
+                     names, from another node or from your saved copy. Then check the settings and restart the node";
                 vec![at(node, copy, CHECK_AND_RESTART), ignore(SIGN_IN_SETTINGS)]
             }
             Self::Start(node) => {

@@ -60,8 +60,8 @@ impl DeviceKey {
             str::from_utf8(&files::read_private(&path)?).ok().and_then(|pem| KeyPair::from_pem(pem).ok());
         key.map(Self).ok_or(TlsError::Unusable {
             path,
-            what: "the file contains no private key in PEM format (PKCS#8). Delete the damaged file, and \
-                 enrol this computer again"
+            what: "the file contains no private key in PEM format (PKCS#8). Move the damaged file aside, \
+                 then enrol or log in again"
                 .to_owned(),
         })
     }

@@ -19,7 +19,7 @@ use super::calendar;
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum TlsError {
     /// A file or directory that must be new exists already. Nothing was overwritten.
-    #[error("{} already exists and was not overwritten. Choose another path, or move it away first",
+    #[error("{} already exists and was not overwritten. Choose another path",
         path.display())]
     Exists { path: PathBuf },
     /// A file cannot be read or written.

@@ -301,7 +301,7 @@ class Failures(FirstHour):
         invite = re.search(r"strongroom member invite --replace \d+", self.one.run("strongroom status --steps"))[0]
         join = re.search(r"strongroom join \S{100,}", self.one.run(invite))[0]
         self.four.run(f"apt install -y ./strongroom_*.deb && {join}")
-        no_sign_in = "node 4, users cannot sign in on this node with domain accounts"
+        no_sign_in = "node 4, users cannot sign in with domain accounts"
         wait_for("status names the missing sign-in", lambda: no_sign_in in self.warnings())
         self.four.run(f"{CURL} --fail --insecure https://localhost:7443/health/quorum")
         self.four.write(CONFIG, self.four.path(CONFIG).read_text() + '[status]\nignore = ["sign-in-settings"]\n')

@@ -356,8 +356,8 @@ impl Outcome {
 }
 
 const AFTER_A_COPY: &str = "This copy has every key of the backup. Keep the original cluster's fingerprint \
-    in your safe, and do not point any agent at the copy. After a restore test, stop the node, and delete \
-    its data, its identity and its backups.";
+    in your safe, and do not point any agent at the copy. After a restore test, stop the node, and \
+    securely erase this host's disk.";
 const AFTER_A_DRILL: &str = "The node resumes automatically once the other cluster is gone. If this was a \
     restore test, stop the node permanently, skip the other steps, and protect this disk, because it has \
     every key. Clients also trust this host until you run `strongroom cert rotate --roots`, which ends \

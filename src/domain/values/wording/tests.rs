@@ -92,4 +92,5 @@ fn an_invalid_value_is_displayed_as_sentences_and_stored_as_released() {
     assert!(unread.expected.starts_with("a valid value: machine: 1 to 63 letters"), "{}", unread.expected);
     let unread = json::read::<Code>("policy", "policy", "99").unwrap_err();
     assert!(unread.expected.starts_with("a valid value: code: 0 to "), "{}", unread.expected);
+    assert!(unread.problem().starts_with("The value is not valid. Expected 0 to "), "{unread}");
 }

@@ -269,8 +269,8 @@ fn advice<R: Rows>(rows: &R) -> Result<Vec<String>, StateError> {
     let mut advice = Vec::new();
     if !approvals::is_on(rows)? {
         advice.push(
-            "two-person control is off, so one officer alone can get every key. To turn it on, run \
-             `strongroom approval require on`"
+            "two-person control is off, so one officer alone can get every key. When the installation is \
+             finished and you have two officers, run `strongroom approval require on`"
                 .to_owned(),
         );
     }

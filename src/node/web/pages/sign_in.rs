@@ -8,7 +8,7 @@ use strongroom_domain::access::people::leavers::Disabled;
 use strongroom_domain::values::ids::{Role, Timestamp};
 use strongroom_protocol::tls::PathSerials;
 
-use super::frame::render;
+use super::frame::{render, stale_form};
 use super::page_request::PageRequest;
 use super::session::{NoSession, SESSION_COOKIE, SIGNED_OUT, Session, sealed, with_cookie};
 use super::texts::Text;
@@ -199,7 +199,7 @@ async fn bind_and_enter(v: &PageRequest, account: Account, next: &str) -> PageRe
 pub(super) async fn sign_out(v: &PageRequest) -> PageResult {
     let Some(session) = Session::in_cookie(&v.http)? else { return required(v) };
     if v.field("session") != session.id.to_string() {
-        return Err(ServiceError::invalid_argument("the form belongs to another session"));
+        return Ok(stale_form(v, "the form belongs to another session"));
     }
     // Sessions that began without a quorum have their time as their generation.
     let ended = session.generation.max(now().0);
