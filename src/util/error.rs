@@ -46,7 +46,10 @@ pub fn sentence(message: &str) -> String {
     let is_word = |word: &str| !word.is_empty() && word.bytes().all(|letter| letter.is_ascii_alphabetic());
     let mut text = message.to_owned();
     let Some((first, _)) = message.split_once(' ') else { return text };
-    if is_word(first.trim_end_matches(',')) && first != "strongroom" {
+    // Other words with a hyphen are names, such as those of hosts and programs.
+    let is_compound =
+        ["check-in", "self-service", "sign-in", "two-person"].iter().any(|word| first.starts_with(word));
+    if is_compound || (is_word(first.trim_end_matches(',')) && first != "strongroom") {
         text[..1].make_ascii_uppercase();
     }
     let last = message.rsplit(' ').next().unwrap_or_default();
@@ -80,6 +83,8 @@ mod tests {
             ("run `strongroom status`", "Run `strongroom status`."),
             ("cannot read /etc/node.toml", "Cannot read /etc/node.toml"),
             ("dc1 does not answer", "dc1 does not answer."),
+            ("sign-in is off", "Sign-in is off."),
+            ("systemd-creds has failed", "systemd-creds has failed."),
             ("reason: The text is empty.", "reason: The text is empty."),
             ("ändern failed:\n  one", "ändern failed:\n  one"),
             ("", ""),
