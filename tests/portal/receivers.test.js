@@ -52,7 +52,9 @@ test("no event is missing at any receiver", async () => {
   for (const server of servers) server.kill("SIGSTOP");
   assert.equal((await reveal(1)).status, 200);
   await reveal(9);
-  await eventually(async () => assert.match((await status()).warnings.join(), /cannot deliver to the notification channel siem/));
+  await eventually(async () =>
+    assert.match((await status()).warnings.join(), /cannot deliver to the notification channel siem/),
+  );
   for (const server of servers) server.kill("SIGKILL");
   const { leader } = await status();
   assert.equal((await reveal(2)).status, 200);
