@@ -41,7 +41,13 @@ pub(super) fn refusal(error: ClientError, names_user: bool, is_escalated: bool) 
     if failure.approval.is_some() {
         return failure;
     }
-    let failure = if names_user { explained(cause, failure) } else { failure };
+    let failure = match cause {
+        _ if names_user => explained(cause, failure),
+        Some(DenialCause::User) if failure.message.contains("Give the caller's user name") => {
+            failure.with_hint(r"name the person who is locked out, for example --user 'CORP\jane'")
+        }
+        _ => failure,
+    };
     let mut failure = match next_step(cause, &failure.message, is_escalated) {
         Some(step) => {
             let hint = failure

@@ -115,9 +115,13 @@ fn the_tour_runs_unchanged() {
     needs!("curl", "python3");
     let tour = Tour::run(&["docs/start/tour.md", "docs/reference/api.md"], "tour");
     let text = shown(&tour.dir, "second.txt");
-    for expected in
-        ["the receipt is valid", "exit code 4", "1 of 3 voting nodes is offline", "1 node can fail"]
-    {
+    for expected in [
+        "the receipt is valid",
+        "for example --user",
+        "exit code 4",
+        "1 of 3 voting nodes is offline",
+        "1 node can fail",
+    ] {
         assert!(text.contains(expected), "{expected} is missing: {text}");
     }
     let count = |wanted: &str| text.lines().filter(|line| line.contains(wanted)).count();

@@ -128,7 +128,6 @@ async function ofDemo(page) {
   await pictures(page, [
     ["computer", "/computer?name=BER-LT-0052", 1035],
     ["audit", "/audit", 785],
-    ["cluster", "/cluster", 800],
     ["policy", "/rules", 720],
     ["approvals", "/approvals?still=1", 590],
     ["evidence", "/evidence", 700],

@@ -355,7 +355,7 @@ fn only_unproved(
         several => ("several unverified devices", several.iter().map(ToString::to_string).collect()),
     };
     let why = format!(
-        "The computer {machine} has {count}. Enter one of these device IDs: {}.",
+        "The computer {machine} has {count}. Enter one of these device IDs: {}. Each is one installation of the agent. To see when each first appeared, run `strongroom machine show {machine}`.",
         candidates.join(", ")
     );
     Err(Invalid::new("device", why).into())

@@ -108,7 +108,7 @@ impl From<BackupError> for ServiceError {
         match error {
             BackupError::Node(error) => error.into(),
             BackupError::Missing(_) => Self::not_found(error.to_string())
-                .with_hint("to schedule backups, set backup.every in the node's node.toml"),
+                .with_hint("to schedule backups, set backup.every in node.toml, for example to \"6h\", and restart the node"),
             error => Self::internal(chain(&error)),
         }
     }
