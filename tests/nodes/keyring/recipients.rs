@@ -275,7 +275,8 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
     let recovered = site.run("operator", &recover);
     let said = String::from_utf8_lossy(&recovered.stderr);
     assert!(
-        recovered.status.success() && said.contains("until its plugin works on this node: age-plugin-toy"),
+        recovered.status.success()
+            && said.contains("until its plugin works on this node: cannot use age-plugin-toy"),
         "{said}"
     );
 
