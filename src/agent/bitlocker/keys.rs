@@ -16,6 +16,7 @@ use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
 
 use super::state::elapsed;
+use super::system::{Drive, volume_path};
 use super::work::{VolumeWork, WorkError};
 use super::{Cluster, DirectoryBackup, KnownKey, Order, events};
 use crate::AgentErrorKind::NeedsPerson;
@@ -134,7 +135,9 @@ impl<C: Cluster> VolumeWork<'_, C> {
                 .into());
         }
         if self.facts.passwords().len() >= PASSWORDS_MAX {
-            let drive = self.drive_name();
+            let Drive { letter, id, .. } = &self.volume.drive;
+            // PowerShell would take the braces of an unquoted path for a script block.
+            let drive = letter.clone().unwrap_or_else(|| format!("'{}'", volume_path(*id)));
             let why = format!(
                 "the drive has reached the limit of {PASSWORDS_MAX} recovery passwords. List them with \
                  `manage-bde -protectors -get {drive}`, and remove an old one with `manage-bde -protectors \

@@ -48,6 +48,8 @@ pub use self::round::{Order, round, round_with};
 pub use self::self_test::{print_drives, self_test};
 pub use self::service::serve;
 pub use self::state::BitLockerVolume;
+#[cfg(windows)]
+pub(crate) use self::system::volume_path;
 pub use self::system::{Drive, Fault, Outputs, Value, Windows};
 use crate::Agent;
 #[doc(hidden)]

@@ -58,6 +58,11 @@ pub struct Drive {
     pub has_other_windows: bool,
 }
 
+/// The path by which Windows and its commands know a volume, whether or not it has a letter.
+pub(crate) fn volume_path(id: Uuid) -> String {
+    format!(r"\\?\Volume{}\", id.braced())
+}
+
 /// A parameter of a method. It may be a secret: it is wiped after use, and has no `Debug`.
 #[derive(Clone, PartialEq, Eq, Zeroize)]
 #[zeroize(drop)]

@@ -54,7 +54,8 @@ impl KeyFiles {
         let fault = if !is_in_memory(&dir) {
             "it is not on a memory file system (tmpfs). Set runtime_dir in agent.toml to a folder under /run"
         } else if made.uid() != user.as_raw() || made.mode() & 0o077 != 0 {
-            "other users can open it. Remove the folder, and the agent creates it again with mode 0700"
+            "other users can open it. Set runtime_dir in agent.toml to a folder under /run that does not \
+             exist yet, and the agent creates it with mode 0700"
         } else {
             return Ok(Self(dir));
         };

@@ -421,3 +421,17 @@ fn the_self_test_prints_each_call_and_no_secret_and_takes_only_a_scratch_disk() 
     );
     assert!(!printed.contains(&password[..13]));
 }
+
+#[test]
+fn the_advice_for_too_many_passwords_names_a_drive_without_a_letter_by_its_path() {
+    let pc = with_own_drive();
+    let id = {
+        let data = &mut pc.windows.disks.borrow_mut()[1];
+        data.drive.letter = None;
+        data.protectors.extend([RECOVERY; 11].map(Protector::new));
+        data.drive.id
+    };
+    let command = format!(r"`manage-bde -protectors -get '\\?\Volume{{{id}}}\'`");
+    let told = pc.ordered(Some(Order::Rotate(None)));
+    assert!(told.contains(&command), "{told}");
+}

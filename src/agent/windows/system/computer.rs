@@ -17,7 +17,7 @@ use winsafe::co::DRIVE;
 
 use super::registry;
 use super::wmi::{Instance, Namespace};
-use crate::bitlocker::{Drive, Fault, MachineFacts, Outputs, Value, Windows};
+use crate::bitlocker::{Drive, Fault, MachineFacts, Outputs, Value, Windows, volume_path};
 use crate::windows::copies::Origin;
 use crate::windows::events;
 use crate::windows::facts::{Disk, machine_type, other_encryption, placement, user_names};
@@ -158,10 +158,6 @@ fn volume_at(letter: char) -> Option<String> {
     }
     let read = winsafe::GetVolumeInformation(Some(&root), None, Some(&mut serial), None, None, None);
     Some(if read.is_ok() { format!("{root} {serial:08X}") } else { root })
-}
-
-fn volume_path(id: Uuid) -> String {
-    format!(r"\\?\Volume{}\", id.braced())
 }
 
 fn volume_id(path: &str) -> Option<Uuid> {
