@@ -11,7 +11,7 @@ use strongroom_client::ClientError;
 use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::metadata::APPROVAL_KEY;
 use strongroom_protocol::tls::TlsError;
-use strongroom_util::error::{chain, sentence};
+use strongroom_util::error::{chain, sentence, without_number};
 use uuid::Uuid;
 
 use super::output::OutputFormat;
@@ -101,7 +101,7 @@ impl Failure {
             OutputFormat::Json => serde_json::to_string(&BTreeMap::from([("error", self)]))
                 .unwrap_or_else(|_| self.message.clone()),
             OutputFormat::Table => {
-                let mut text = format!("error: {}", sentence(&without_os_codes(&self.message)));
+                let mut text = format!("error: {}", sentence(&without_number(&self.message)));
                 let more = [("hint", &self.hint.as_deref().map(sentence)), ("request id", &self.request_id)];
                 for (name, value) in more {
                     if let Some(value) = value {
@@ -112,16 +112,6 @@ impl Failure {
             }
         }
     }
-}
-
-/// `message` without the numbers that follow the operating system's words, such as `(os error 17)`.
-fn without_os_codes(message: &str) -> String {
-    let mut parts = message.split(" (os error ");
-    let first = parts.next().unwrap_or_default().to_owned();
-    // Windows ends its words with a full stop, and the rest of the message has its own.
-    parts.fold(first, |text, part| {
-        format!("{}{}", text.trim_end_matches('.'), part.split_once(')').map_or(part, |(_, rest)| rest))
-    })
 }
 
 impl fmt::Display for Failure {

@@ -1,6 +1,7 @@
 //! Errors as text.
 
 use std::error::Error;
+use std::fmt::Display;
 
 /// An error and its causes, the innermost last.
 pub fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
@@ -32,12 +33,16 @@ pub fn add_causes(text: &mut String, mut cause: Option<&dyn Error>, informative:
     }
 }
 
-/// The text of an error without the operating system's error number, as in "(os error 17)".
+/// The text of an error without the operating system's error numbers, as in "(os error 17)".
 #[doc(hidden)]
-pub fn without_number(error: &dyn Error) -> String {
+pub fn without_number(error: &(impl Display + ?Sized)) -> String {
     let text = error.to_string();
-    let Some((before, rest)) = text.split_once(" (os error ") else { return text };
-    format!("{before}{}", rest.split_once(')').map_or("", |(_, after)| after))
+    let mut parts = text.split(" (os error ");
+    let first = parts.next().unwrap_or_default().to_owned();
+    // Windows ends its words with a full stop, and the rest of the message has its own.
+    parts.fold(first, |text, part| {
+        format!("{}{}", text.trim_end_matches('.'), part.split_once(')').map_or(part, |(_, rest)| rest))
+    })
 }
 
 /// A message as people read it, with a capital letter and a full stop. Messages have neither, so that they can be

@@ -98,7 +98,7 @@ fn computer(ca: &ClusterCa, issuer: Option<&str>) -> Result<Tls, AgentError> {
                 Invalid.because(format!(
                     "ClusterCa: {}: {}. Set ClusterCa to a readable file with the cluster's CA certificate",
                     path.display(),
-                    strongroom_util::error::without_number(&error).trim_end_matches('.')
+                    strongroom_util::error::without_number(&error)
                 ))
             })?
             .into_bytes(),

@@ -178,16 +178,12 @@ impl ServiceError {
             }
             Some(denial) => {
                 let mut denied = match denial {
-                    Denial::Waits { request, until } => {
-                        let why = format!(
-                            "another person must approve this: request {request}, which expires at {}",
-                            until.minute()
-                        );
+                    Denial::Waits { request, .. } => {
                         let hint = format!(
                             "ask an approver to run `strongroom approval grant {request}`, then run the \
                              same command again"
                         );
-                        waits_for(request, why, &hint)
+                        waits_for(request, refusal.message(), &hint)
                     }
                     _ => Self::denied(denial.cause(), refusal.message()),
                 };
