@@ -237,7 +237,7 @@ impl Event {
     }
 }
 
-/// Added to an [`AuditRecord`](super::latest::AuditRecord). The chain does not cover these fields, so they may only restate what
+/// Added to an [`AuditRecord`]. The chain does not cover these fields, so they may only restate what
 /// the record says. New evidence needs an [added event](super::latest::AddedEvent).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
