@@ -104,6 +104,26 @@ fn the_extra_data_of_0_3_0_is_continued() {
     assert_opens_whole("0.3.0.extra.tar.xz", "check_0_2_0_extra.py");
 }
 
+#[test]
+fn the_data_of_0_4_0_opens_whole() {
+    needs!("python3", "xz");
+    assert_opens_whole("0.4.0.tar.xz", "check_0_2_0.py");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_open_requests_of_0_4_0_and_its_census_hold_on_their_day() {
+    needs!("faketime", "python3", "xz");
+    assert_opens_whole("0.4.0.tar.xz", "check_0_2_0_expiring.py");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_extra_data_of_0_4_0_is_continued() {
+    needs!("faketime", "python3", "xz");
+    assert_opens_whole("0.4.0.extra.tar.xz", "check_0_2_0_extra.py");
+}
+
 /// Fails, and names them on standard error, if commands or options of `list` are gone.
 fn check_commands(list: &Path) -> Output {
     let mut check = without_settings("python3");
@@ -123,7 +143,7 @@ fn every_command_and_option_of_a_release_is_still_there() {
             lists += 1;
         }
     }
-    assert!(lists >= 4, "a release has no list of its commands");
+    assert!(lists >= 5, "a release has no list of its commands");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use strongroom_domain::values::ids::KeyId;
 use super::mishaps::{POLICIES, Policy, at_rest, computers, typed_for, work};
 use super::*;
 
-const RELEASES: [&str; 2] = ["0.2.0", "0.3.0"];
+const RELEASES: [&str; 3] = ["0.2.0", "0.3.0", "0.4.0"];
 
 /// A computer and its cluster at the moment when the agent is replaced.
 #[derive(Serialize, Deserialize)]

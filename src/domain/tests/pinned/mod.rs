@@ -45,6 +45,11 @@ fn level_13_replays_as_0_3_0_applied_it_and_has_every_kind_of_command_and_row() 
     replay(FeatureLevel::VERSION_0_3, &recorder::pinned(FeatureLevel::VERSION_0_3));
 }
 
+#[test]
+fn level_14_replays_as_0_4_0_applied_it_and_has_every_kind_of_command_and_row() {
+    replay(FeatureLevel::VERSION_0_4, &recorder::pinned(FeatureLevel::VERSION_0_4));
+}
+
 fn replay(pinned: FeatureLevel, logs: &[Log]) {
     let mut coverage = Coverage::of(pinned);
     for Log { test, steps } in logs {
