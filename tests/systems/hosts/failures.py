@@ -117,7 +117,7 @@ class Failures(FirstHour):
             Row("backup share: full", lambda: full(BACKUPS, one), "backup of node 1 failed.*space"),
             Row("backup share: unreadable", lambda: unreadable(BACKUPS, one), "backup of node 1 failed.*denied"),
             Row("one data disk: full", lambda: full(DATA, self.two), f"node 2 ({no_room}|is offline.*disk was full)"),
-            Row("all data disks: full", lambda: self.restarted(full(DATA, *nodes)), rf"node \d {no_room}"),
+            Row("all data disks: full", lambda: self.restarted(self.full_data_disks(*nodes)), rf"node \d {no_room}"),
             Row("clock: an hour ahead", lambda: self.clock_ahead(self.two), "node 2 refuses changes until its clock"),
             Row("portal certificate: expired", self.expired_portal, "node 1, the portal's certificate .* expired"),
             Row("portal key: unreadable", lambda: unreadable(f"{SETTINGS}/portal.pem", one), "portal.pem.*denied"),
@@ -135,6 +135,12 @@ class Failures(FirstHour):
                 "mail secret: unreadable", lambda: unreadable(f"{SETTINGS}/mail.secret", *nodes), "mail.secret.*denied"
             ),
         ]
+
+    def full_data_disks(self, *nodes):
+        """A node needs some seconds to allocate its reserve again, if an earlier row has made it use that."""
+        for node in nodes:
+            wait_for("the node has its reserve", lambda node=node: node.attempt(f"test -e {DATA}/reserve")[0] == 0)
+        return full(DATA, *nodes)
 
     @contextmanager
     def restarted(self, failure, cold=False):
