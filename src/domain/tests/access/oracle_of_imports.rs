@@ -93,13 +93,22 @@ impl Oracle {
         }
     }
 
-    fn user(&self) -> Option<usize> {
+    /// Who has the machine according to the first `count` statements.
+    fn holder_after(&self, count: usize) -> Option<usize> {
         let counts = |place: &usize| {
             let key = self.said[*place].key;
             key.is_none() || self.said[..*place].iter().all(|earlier| earlier.key <= key)
         };
-        let person = self.said[(0..self.said.len()).rfind(counts)?].person;
-        (!self.barred.contains(&person) && !self.is_retired).then_some(person)
+        Some(self.said[(0..count).rfind(counts)?].person)
+    }
+
+    fn user(&self) -> Option<usize> {
+        self.holder_after(self.said.len()).filter(|person| !self.barred.contains(person) && !self.is_retired)
+    }
+
+    /// Who had the machine when `key` was first stored.
+    fn holder_at(&self, key: usize) -> Option<usize> {
+        self.holder_after(self.said.iter().position(|said| said.key == Some(key))? + 1)
     }
 
     fn note(&mut self, person: usize, key: Option<usize>) {
@@ -203,7 +212,9 @@ impl Oracle {
                 } else {
                     // An erasure closes for good what a change of spelling had closed.
                     let is_sure = self.undisputed.is_none() && self.forgotten.is_empty();
-                    let is_own = owner == person && !is_left_behind && is_sure;
+                    // An older key that came while somebody else had the machine may be that of a wiped disk.
+                    let came_in_own_time = self.holder_at(*key) == Some(person);
+                    let is_own = owner == person && !is_left_behind && is_sure && came_in_own_time;
                     assert!(!(is_user && (is_own || Some(key) == stored.last())), "{name} lacks key {key}");
                 }
             }
