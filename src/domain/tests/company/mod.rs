@@ -44,9 +44,12 @@ use crate::values::ids::Role;
 use crate::values::tally::HOUR_MS;
 
 const OLD: FeatureLevel = FeatureLevel::VERSION_0_2;
-const NEW: FeatureLevel = FeatureLevel::VERSION_0_3;
-/// The seeds below this one make the table in the README, and have no fault of any kind.
+const NEW: FeatureLevel = FeatureLevel::SUPPORTED;
+/// The seeds below this one make the table in the README.
 const TABLE_SEEDS: u64 = 2_000;
+/// In these seeds a restore loses a rename or a reinstallation. That may withhold a key or need an officer, but it must
+/// not give a key to the wrong person.
+const CHANGE_LOST_IN_A_RESTORE: [u64; 4] = [469, 1_046, 1_813, 6_907_730];
 
 fn run(seeds: impl IntoIterator<Item = u64>, level: FeatureLevel) -> Tally {
     seeds.into_iter().map(|seed| play(seed, level, false)).fold(Tally::default(), Tally::join)
@@ -112,9 +115,7 @@ fn check_both(usual: u64) {
     let (mut old, mut new) = (Tally::default(), Tally::default());
     for seed in seeds("company", 0..usual) {
         let tally = play(seed.number, NEW, false);
-        // A restore can meet any other event, and the rules do not cover every such combination. In a new seed they may
-        // then withhold a key or need an officer, but they must never give it to the wrong person.
-        let may_withhold = seed.number >= TABLE_SEEDS && tally.events.contains_key(&Event::Restore);
+        let may_withhold = CHANGE_LOST_IN_A_RESTORE.contains(&seed.number);
         let measures = if may_withhold { &[Measure::WrongPerson][..] } else { &Measure::ALL };
         for measure in measures {
             let faults = tally.sum(*measure, |cause| cause.kind == Kind::Fault);
@@ -131,12 +132,12 @@ fn check_both(usual: u64) {
 }
 
 #[test]
-fn level_13_has_no_fault_and_lower_figures() {
+fn the_newest_level_has_no_fault_and_lower_figures() {
     check_both(affordable(100));
 }
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "slow"]
 fn the_table_of_both_levels() {
     check_both(setting("STRONGROOM_SEEDS").unwrap_or(TABLE_SEEDS));
 }
