@@ -106,9 +106,13 @@ impl Oracle {
         self.holder_after(self.said.len()).filter(|person| !self.barred.contains(person) && !self.is_retired)
     }
 
-    /// Who had the machine when `key` was first stored.
-    fn holder_at(&self, key: usize) -> Option<usize> {
-        self.holder_after(self.said.iter().position(|said| said.key == Some(key))? + 1)
+    /// Whether `key` was stored while somebody other than `person` had the machine, and a newer key has come since
+    /// somebody else was first named. The cluster cannot tell such a key from that of a wiped disk.
+    fn looks_wiped(&self, key: usize, person: usize) -> bool {
+        let stored_at = |key: usize| self.said.iter().position(|said| said.key == Some(key));
+        let other_came_at = self.said.iter().position(|said| said.person != person);
+        stored_at(key).is_some_and(|place| self.holder_after(place + 1) != Some(person))
+            && (key + 1..KEYS).any(|newer| stored_at(newer) > other_came_at)
     }
 
     fn note(&mut self, person: usize, key: Option<usize>) {
@@ -212,9 +216,8 @@ impl Oracle {
                 } else {
                     // An erasure closes for good what a change of spelling had closed.
                     let is_sure = self.undisputed.is_none() && self.forgotten.is_empty();
-                    // An older key that came while somebody else had the machine may be that of a wiped disk.
-                    let came_in_own_time = self.holder_at(*key) == Some(person);
-                    let is_own = owner == person && !is_left_behind && is_sure && came_in_own_time;
+                    let is_own =
+                        owner == person && !is_left_behind && is_sure && !self.looks_wiped(*key, person);
                     assert!(!(is_user && (is_own || Some(key) == stored.last())), "{name} lacks key {key}");
                 }
             }
