@@ -145,3 +145,6 @@ pub(crate) const LISTS_LINK_STRANGERS: LegacyRule = before(FeatureLevel::VERSION
 
 /// Up to level 13, a machine that has had several devices in Entra does not follow the newest one to a new name.
 pub(crate) const OLD_DEVICES_STOP_RENAMES: LegacyRule = before(FeatureLevel::VERSION_0_4);
+
+/// Up to level 13, a key that an undo withdraws keeps its date, even when a later import gives it another.
+pub(crate) const UNDONE_DATES_STAY: LegacyRule = before(FeatureLevel::VERSION_0_4);

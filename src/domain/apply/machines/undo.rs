@@ -100,7 +100,7 @@ fn check_still_requires_approval<S: State>(
 }
 
 /// Removes the claim of `import` on a key. The remaining claims decide where the key goes; without any, it is
-/// withdrawn. A key that a device has also sent is neither moved nor withdrawn.
+/// withdrawn. A key that a device has also sent stays as it is, with the date that the rule for wiped disks needs.
 fn undo_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     (import, began_at): (RequestId, Timestamp),
@@ -153,10 +153,9 @@ fn undo_key<S: State>(
                 &key,
                 KeyPlace { key_id: id, machine, volume: ruling.volume.clone() },
             )?;
-            context.state.delete::<KeyOrigin>(&id.row_key());
-            let made_at = ruling.made_at.or_else(|| sources.claims.iter().find_map(|claim| claim.made_at));
-            made_at.into_iter().for_each(|made_at| context.state.put(&KeyOrigin { key_id: id, made_at }));
-            batch::keys_changed(context, &moved.machine)?;
+            reset_date(context, &moved, &sources)?;
+        } else if is_only_imported && !legacy::UNDONE_DATES_STAY.holds(context.state)? {
+            reset_date(context, &key, &sources)?;
         }
         permit.map(|permit| permit.use_up(context)).transpose()?;
         let stored = KeySources::read(context.state, id)?;
@@ -188,6 +187,20 @@ fn undo_key<S: State>(
     let id = sources.stands_for.unwrap_or(id);
     // The promoted key may also have a claim of this import. Its id has changed, so the node's scan would now miss it.
     if promote_sole_rival(context, id, import)? { undo_key(context, (import, began_at), id) } else { Ok(()) }
+}
+
+/// Gives `key` the creation date that its remaining claims state. Without one, the next import can supply the date.
+fn reset_date<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    sources: &KeySources,
+) -> Result<(), StateError> {
+    context.state.delete::<KeyOrigin>(&key.id.row_key());
+    if let Some(made_at) = sources.ruling().into_iter().chain(&sources.claims).find_map(|claim| claim.made_at)
+    {
+        context.state.put(&KeyOrigin { key_id: key.id, made_at });
+    }
+    batch::keys_changed(context, &key.machine)
 }
 
 /// Applies `verdict` to a key that is out of use, or disputes it if its computer depends on forgotten imports.

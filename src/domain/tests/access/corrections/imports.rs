@@ -63,6 +63,35 @@ fn an_undo_withdraws_what_no_device_has_sent_and_retires_what_nothing_else_named
     assert_eq!((fleet.secrets_for(BEN), fleet.counted().len()), (vec![4], 2));
 }
 
+/// PC-1 was Ben's 300 days ago, and Ada's key is `days` old.
+fn handed_over(days: u64) -> [Line; 2] {
+    [(1, BEN, 300), (2, ADA, days)]
+        .map(|(key, owner, days)| Line { days_old: Some(days), ..line("PC-1", key, Some(owner)) })
+}
+
+#[test]
+fn an_undo_takes_back_wrong_dates_so_that_the_corrected_file_closes_the_previous_owners_key() {
+    let mut fleet = Fleet::new();
+    let (wrong, _) = fleet.file(&handed_over(400));
+    fleet.undo(wrong);
+    fleet.file(&handed_over(200));
+    assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(BEN)), (vec![2], vec![]));
+}
+
+#[test]
+fn a_key_that_a_device_has_sent_keeps_its_date_until_a_correction_replaces_it() {
+    let days_old = |fleet: &Fleet| {
+        2_000 - lookup::origin(&fleet.replica.state, key_id(2)).unwrap().unwrap().made_at.0 / DAY_MS
+    };
+    let mut fleet = Fleet::new();
+    let (wrong, _) = fleet.file(&handed_over(400));
+    fleet.escrow(&named("PC-1"), 2, None);
+    fleet.undo(wrong);
+    assert_eq!(days_old(&fleet), 400);
+    fleet.file(&handed_over(200).map(Line::overruling));
+    assert_eq!((days_old(&fleet), fleet.secrets_for(ADA)), (200, vec![2]));
+}
+
 #[test]
 fn no_correction_of_an_import_brings_back_a_user_whom_an_officer_removed() {
     let mut fleet = Fleet::new();
