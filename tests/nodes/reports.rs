@@ -296,10 +296,11 @@ async fn open_stream(
 #[ignore = "slow"]
 async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
     let test = loaded().await;
-    let (one, both) = (test.client("officer", &[1]), test.client("officer", &[1, 2]));
+    let both = test.client("officer", &[1, 2]);
     let mut reports = Vec::new();
+    // Each has its own client, because three unread reports fill the HTTP/2 window of a shared connection.
     for _ in 0..REPORTS_MAX {
-        reports.push(begun(&one).await);
+        reports.push(begun(&test.client("officer", &[1])).await);
     }
     let hasty = test.cluster.client_within("officer", &[1], Duration::from_secs(1)).expect("a client");
     unavailable(hasty.report(&details()).await, "the maximum number of reports (4)");
@@ -308,7 +309,6 @@ async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
     assert_eq!(begun(&both).await.header().freshness.as_ref().expect("said").node, 2);
     // One that was left gives its place back, and the others are whole.
     drop(reports.pop());
-    // Over a connection of its own: theirs waits for their reader.
     let mut next = begun(&test.client("officer", &[1])).await;
     assert_eq!(rest(&mut next).await.expect("whole"), MACHINES);
     for report in &mut reports {
