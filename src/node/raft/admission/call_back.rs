@@ -6,7 +6,7 @@
 //!
 //! | who answers at its address | effect |
 //! |---|---|
-//! | another process with its data directory | it is a clone: it gets no vote, gives up the leadership and serves nobody |
+//! | another process with its data directory | it is a clone: it asks for no vote and gets none, gives up the leadership and serves nobody |
 //! | nobody, for a quorum of the voters | it gives up the leadership |
 //!
 //! A node that cannot be called still gets votes: it may be the only one with the whole log.
@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -41,11 +41,26 @@ const UNREACHED_ROUNDS: u32 = 3;
 /// How long a node holds itself to be a clone after it last heard so. The original may be stopped on purpose.
 const CLONE_FOR: Duration = Duration::from_secs(8);
 
+/// When this node last heard that another process answers at its address. All copies share that time.
+#[derive(Clone, Default)]
+pub(in crate::raft) struct CloneFinding(Arc<Mutex<Option<Instant>>>);
+
+impl CloneFinding {
+    /// Notes that this node has just been found to be a clone.
+    pub fn renew(&self) {
+        *lock(&self.0) = Some(Instant::now());
+    }
+
+    /// Whether this node considers itself a clone now.
+    pub fn holds(&self) -> bool {
+        lock(&self.0).is_some_and(|at| at.elapsed() < CLONE_FOR)
+    }
+}
+
 /// What the calls back have shown.
 #[derive(Default)]
 pub(in crate::raft) struct CallBacks {
-    /// When this node last heard that another process answers at its address.
-    found_clone: Mutex<Option<Instant>>,
+    pub found_clone: CloneFinding,
     /// For each member, the last process that called in its name and was not the one at its address.
     suspects: Mutex<BTreeMap<NodeId, String>>,
 }
@@ -87,8 +102,7 @@ impl Consensus {
     /// # Errors
     /// [`NodeError::Excluded`] if another process answers at its address.
     pub fn check_is_original(&self) -> Result<(), NodeError> {
-        let is_clone = lock(&self.call_backs().found_clone).is_some_and(|at| at.elapsed() < CLONE_FOR);
-        if is_clone { Err(clone_error(self.options().id)) } else { Ok(()) }
+        if self.call_backs().found_clone.holds() { Err(clone_error(self.options().id)) } else { Ok(()) }
     }
 
     async fn call_back_within(&self, call: &MemberCall<'_>, limit: Duration) -> CallBackResponse {
@@ -116,7 +130,7 @@ impl Consensus {
 
     /// Whether this process has ever heard that another one answers at its address.
     pub(in crate::raft) fn was_clone(&self) -> bool {
-        lock(&self.call_backs().found_clone).is_some()
+        lock(&self.call_backs().found_clone.0).is_some()
     }
 
     /// Asks the other voters to call this node back. Returns those that answer and cannot reach it.
@@ -130,7 +144,7 @@ impl Consensus {
                 if self.check_is_original().is_ok() {
                     tracing::error!("this node serves no clients: {}", clone_error(self.options().id));
                 }
-                *lock(&self.call_backs().found_clone) = Some(Instant::now());
+                self.call_backs().found_clone.renew();
             }
             (!answer.is_reached).then_some(voter)
         });

@@ -166,12 +166,14 @@ impl Consensus {
         let cluster = Arc::new(OnceLock::new());
         let peers = Peers::new(tls, cluster.clone());
         let stop = CancellationToken::new();
+        let call_backs = CallBacks::default();
         let network = Network::new(
             peers.clone(),
             quorum.clone(),
             storage.quarantine.clone(),
             disk_loss.new_term.clone(),
         )
+        .without_votes_for(call_backs.found_clone.clone())
         .until(stop.clone());
         let (log, state_machine) = (storage.log_store(), storage.state_machine());
         let raft =
@@ -217,7 +219,7 @@ impl Consensus {
                 removal,
                 succession,
                 learned: Learned::default(),
-                call_backs: CallBacks::default(),
+                call_backs,
                 strays: Strays::default(),
                 clock: Clock::default(),
                 disk_space: DiskSpace::default(),

@@ -39,6 +39,7 @@ pub use self::error::PeerError;
 use self::link::Link;
 use self::peers::{PeerClient, PeerProgress, Peers};
 use self::wire::{AppendAnswer, Candidacy};
+use super::admission::call_back::CloneFinding;
 use super::consensus::quorum::QuorumClock;
 use super::disk_loss::terms::NewTerm;
 use super::types::{Member, Snapshot, TypeConfig, Vote};
@@ -81,6 +82,7 @@ pub struct Network {
     quorum: QuorumClock,
     quarantine: QuarantineNote,
     new_term: NewTerm,
+    found_clone: CloneFinding,
     stop: CancellationToken,
 }
 
@@ -88,7 +90,20 @@ impl Network {
     /// Sends appends with the age of `quorum`, sends no snapshot while in `quarantine`, and requests no
     /// vote before `new_term` is taken.
     pub fn new(peers: Peers, quorum: QuorumClock, quarantine: QuarantineNote, new_term: NewTerm) -> Self {
-        Self { peers, quorum, quarantine, new_term, stop: CancellationToken::new() }
+        Self {
+            peers,
+            quorum,
+            quarantine,
+            new_term,
+            found_clone: CloneFinding::default(),
+            stop: CancellationToken::new(),
+        }
+    }
+
+    /// Requests no vote while this node knows that it is a clone. Voters check that too, but one that has just started may
+    /// not reach the original in time, and would then elect the clone without the entries that the original has committed.
+    pub(super) fn without_votes_for(self, found_clone: CloneFinding) -> Self {
+        Self { found_clone, ..self }
     }
 
     /// Ends all append streams at `stop`. openraft waits for their answers even after its shutdown, and keeps the
@@ -111,6 +126,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             quorum: self.quorum.clone(),
             quarantine: self.quarantine.clone(),
             new_term: self.new_term.clone(),
+            found_clone: self.found_clone.clone(),
             stop: self.stop.clone(),
         }
     }
@@ -134,6 +150,7 @@ pub struct Peer {
     quorum: QuorumClock,
     quarantine: QuarantineNote,
     new_term: NewTerm,
+    found_clone: CloneFinding,
     stop: CancellationToken,
 }
 
@@ -211,6 +228,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        if self.found_clone.holds() {
+            return Err(Unreachable::from_string("this node is a clone, so it requests no votes").into());
+        }
         if self.new_term.take().await {
             let why = "this node stands for election again, in a new term";
             return Err(Unreachable::from_string(why).into());
@@ -413,6 +433,27 @@ mod tests {
         assert_eq!(next(&mut messages).await, None);
     }
 
+    async fn peer_at(peer_address: String, found_clone: CloneFinding) -> Peer {
+        let peers = Peers::new(TestCa::new("acme").tls(Role::Node, "1"), Arc::new(OnceLock::new()));
+        let dir = tempfile::tempdir().unwrap();
+        let note = QuarantineNote::open(&dir.path().join("quarantine.json")).unwrap();
+        let network = Network::new(peers, QuorumClock::default(), note, NewTerm::default());
+        let member =
+            Member { peer_address, api_address: String::new(), zone: String::new(), storage: Uuid::nil() };
+        network.without_votes_for(found_clone).new_client(2, &member).await
+    }
+
+    #[tokio::test]
+    async fn a_node_that_knows_it_is_a_clone_requests_no_vote() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let found_clone = CloneFinding::default();
+        let mut peer = peer_at(listener.local_addr().unwrap().to_string(), found_clone.clone()).await;
+        found_clone.renew();
+        let request = VoteRequest::new(Vote::new(1, 1), None);
+        let error = peer.vote(request, RPCOption::new(Duration::from_secs(1))).await.unwrap_err();
+        assert!(error.to_string().contains("is a clone"), "{error}");
+    }
+
     #[tokio::test]
     async fn an_append_stream_asks_for_its_first_request_before_it_dials() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -427,13 +468,7 @@ mod tests {
             drop(connection);
         });
 
-        let peers = Peers::new(TestCa::new("acme").tls(Role::Node, "1"), Arc::new(OnceLock::new()));
-        let dir = tempfile::tempdir().unwrap();
-        let note = QuarantineNote::open(&dir.path().join("quarantine.json")).unwrap();
-        let mut network = Network::new(peers, QuorumClock::default(), note, NewTerm::default());
-        let member =
-            Member { peer_address, api_address: String::new(), zone: String::new(), storage: Uuid::nil() };
-        let mut peer = network.new_client(2, &member).await;
+        let mut peer = peer_at(peer_address, CloneFinding::default()).await;
         let requests = stream::once(async move {
             asked.send("asked").unwrap();
             AppendEntriesRequest {
