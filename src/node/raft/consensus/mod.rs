@@ -172,8 +172,8 @@ impl Consensus {
             quorum.clone(),
             storage.quarantine.clone(),
             disk_loss.new_term.clone(),
+            call_backs.found_clone.clone(),
         )
-        .without_votes_for(call_backs.found_clone.clone())
         .until(stop.clone());
         let (log, state_machine) = (storage.log_store(), storage.state_machine());
         let raft =

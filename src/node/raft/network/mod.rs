@@ -89,21 +89,17 @@ pub struct Network {
 impl Network {
     /// Sends appends with the age of `quorum`, sends no snapshot while in `quarantine`, and requests no
     /// vote before `new_term` is taken.
-    pub fn new(peers: Peers, quorum: QuorumClock, quarantine: QuarantineNote, new_term: NewTerm) -> Self {
-        Self {
-            peers,
-            quorum,
-            quarantine,
-            new_term,
-            found_clone: CloneFinding::default(),
-            stop: CancellationToken::new(),
-        }
-    }
-
-    /// Requests no vote while this node knows that it is a clone. Voters check that too, but one that has just started may
-    /// not reach the original in time, and would then elect the clone without the entries that the original has committed.
-    pub(super) fn without_votes_for(self, found_clone: CloneFinding) -> Self {
-        Self { found_clone, ..self }
+    ///
+    /// It also requests no vote while `found_clone` holds. Voters check that too, but one that has just started may not
+    /// reach the original in time, and would then elect the clone without the entries that the original has committed.
+    pub(super) fn new(
+        peers: Peers,
+        quorum: QuorumClock,
+        quarantine: QuarantineNote,
+        new_term: NewTerm,
+        found_clone: CloneFinding,
+    ) -> Self {
+        Self { peers, quorum, quarantine, new_term, found_clone, stop: CancellationToken::new() }
     }
 
     /// Ends all append streams at `stop`. openraft waits for their answers even after its shutdown, and keeps the
@@ -437,10 +433,10 @@ mod tests {
         let peers = Peers::new(TestCa::new("acme").tls(Role::Node, "1"), Arc::new(OnceLock::new()));
         let dir = tempfile::tempdir().unwrap();
         let note = QuarantineNote::open(&dir.path().join("quarantine.json")).unwrap();
-        let network = Network::new(peers, QuorumClock::default(), note, NewTerm::default());
+        let mut network = Network::new(peers, QuorumClock::default(), note, NewTerm::default(), found_clone);
         let member =
             Member { peer_address, api_address: String::new(), zone: String::new(), storage: Uuid::nil() };
-        network.without_votes_for(found_clone).new_client(2, &member).await
+        network.new_client(2, &member).await
     }
 
     #[tokio::test]
