@@ -24,6 +24,7 @@ const REFUSED: u64 = 302;
 const MIDDLE: u64 = 303;
 /// Most keys that one damaged place costs if no other file has them: a sector of compressed rows.
 const LOST_MAX: usize = 45;
+const NO_KEYRING: &str = "the newest keyring is damaged";
 
 /// A stopped node with a snapshot. After that a key was refused, one moved and one purged, and the data key replaced.
 /// Returns the keys that are stored as they were escrowed.
@@ -70,6 +71,15 @@ fn damage_entry(disk: &Path, n: u64) {
     let at = log.windows(machine.len()).position(|bytes| bytes == machine.as_bytes()).expect("its entry");
     log[at] ^= 1;
     fs::write(path, log).expect("written");
+}
+
+/// Changes one bit of each keyring in a database, except the first.
+fn damage_later_keyrings(database: &Path) {
+    const HEADER: &[u8] = b"age-encryption";
+    let mut bytes = fs::read(database).expect("read");
+    let keyrings: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(HEADER)).collect();
+    keyrings[1..].iter().for_each(|at| bytes[*at] ^= 1);
+    fs::write(database, bytes).expect("written");
 }
 
 /// How many of `kept` are not among the `exported` keys. Checks that no key is in use where it does not belong.
@@ -161,8 +171,9 @@ async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
                 let case = format!("seed {seed}, only {left}: {}", damage(&file, way, &mut seeded));
                 let (output, exported) = export(&test, &disk);
                 let said = String::from_utf8_lossy(&output.stderr);
-                // A snapshot has its keyring once.
-                let has_no_keyring = left == "snapshots" && said.contains("keyring");
+                // A snapshot has its keyring once, and a database may have its newest keyring once.
+                let has_no_keyring = (left == "snapshots" && said.contains("keyring"))
+                    || (left == "base" && said.contains(NO_KEYRING) && !output.status.success());
                 let lost = missing(&exported, holds, &case);
                 assert!(lost <= LOST_MAX || has_no_keyring, "{case}: {lost} keys are lost: {said}");
                 assert!(
@@ -172,6 +183,14 @@ async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
             }
         }
     }
+
+    // sled silently goes back to a state before the damage. The keys behind it are found, but their keyring is not.
+    copy(&whole, &disk);
+    ["log", "snapshots"].iter().for_each(|folder| fs::remove_dir_all(disk.join(folder)).expect("removed"));
+    damage_later_keyrings(&file_in(&disk, |path| path.ends_with("/db")));
+    let (output, exported) = export(&test, &disk);
+    refused(&output, 1, &["part of this disk cannot be read", NO_KEYRING, "keep this disk"]);
+    assert_eq!(exported[&key(1).to_string()]["secret"], Value::from(deposit(1).secret.expose_text()));
 
     // States that were set aside are read too, whole or not.
     for (name, way) in [("replaced-1", None), ("damaged-1", Some(0))] {

@@ -58,12 +58,20 @@ impl Keyrings {
     /// Opens `key`, and returns the keyring that did it.
     pub fn open_key(&self, key: &KeyRecord) -> Result<(OpenedKey, &Keyring), SealError> {
         open_key(&self.first, key).map(|opened| (opened, &self.first)).or_else(|error| {
-            let fitting =
-                self.others.iter().filter(|(record, _)| record.current_key_version >= key.sealed.key_version);
-            let mut keyrings = fitting
-                .filter_map(|(record, keyring)| keyring.get_or_init(|| (self.opener)(record).ok()).as_ref());
+            let mut keyrings = self.others_for(key.sealed.key_version);
             keyrings.find_map(|keyring| Some((open_key(keyring, key).ok()?, keyring))).ok_or(error)
         })
+    }
+
+    /// Whether the data key of this version is newer than every keyring that opens.
+    pub fn are_older_than(&self, key_version: u32) -> bool {
+        self.first.current_version() < key_version && self.others_for(key_version).next().is_none()
+    }
+
+    /// The other keyrings that open, and are new enough to have this version of the data key.
+    fn others_for(&self, key_version: u32) -> impl Iterator<Item = &Keyring> {
+        let fitting = self.others.iter().filter(move |(record, _)| record.current_key_version >= key_version);
+        fitting.filter_map(|(record, keyring)| keyring.get_or_init(|| (self.opener)(record).ok()).as_ref())
     }
 
     /// What is intact of a key from damaged bytes; `None` if its secret does not open.

@@ -3,8 +3,8 @@
 //! A key may be in several files, in several versions. Where it is not certain which machine it belongs to, or that
 //! the cluster accepted it, it is disputed: it is not lost, and no user gets it before an officer has decided.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::apply::unapplied::disputed;
 use strongroom_domain::apply::{missing, salvaged};
@@ -35,7 +35,8 @@ enum FoundIn {
 pub(crate) struct LooseKeys(BTreeMap<(KeyId, Fingerprint), (FoundIn, SalvagedKey)>);
 
 impl LooseKeys {
-    /// Collects them, and takes those out of the state of `remains` that it cannot vouch for.
+    /// Collects them, and takes those out of the state of `remains` that it cannot vouch for. Keys whose keyring is lost are
+    /// reported in `remains` as unread.
     pub fn collect(remains: &mut Remains, keyrings: &Keyrings) -> Result<Self, StateError> {
         let mut loose_keys = Self::default();
         for (found_in, key) in doubtful(remains)? {
@@ -58,9 +59,14 @@ impl LooseKeys {
                 }
             }
         }
+        let mut without_keyring = BTreeSet::new();
         for key in rows.into_values().flatten() {
-            if is_missing(&key)?
-                && let Some(key) = keyrings.intact(key)
+            if !is_missing(&key)? {
+                continue;
+            }
+            if keyrings.are_older_than(key.sealed.key_version) {
+                without_keyring.insert(key.id);
+            } else if let Some(key) = keyrings.intact(key)
                 && is_missing(&key)?
             {
                 loose_keys.add(FoundIn::Row, alone(key));
@@ -73,6 +79,14 @@ impl LooseKeys {
             let Some(key) = keyrings.intact(offered.key) else { continue };
             offered.key = key;
             offered.judged(state)?.into_iter().for_each(|found| loose_keys.add(FoundIn::Log, found));
+        }
+        for key in loose_keys.keys() {
+            without_keyring.remove(&key.id);
+        }
+        if !without_keyring.is_empty() {
+            let count = without_keyring.len();
+            remains.unread.insert(0, format!("the newest keyring is damaged (keys that need it: {count})"));
+            remains.may_hide_keys = true;
         }
         let fragments = &remains.fragments;
         loose_keys.0.retain(|place, (found_in, SalvagedKey { key, seen, .. })| {
