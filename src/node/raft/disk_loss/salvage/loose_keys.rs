@@ -84,8 +84,8 @@ impl LooseKeys {
             without_keyring.remove(&key.id);
         }
         if !without_keyring.is_empty() {
-            let count = without_keyring.len();
-            remains.unread.insert(0, format!("the newest keyring is damaged (keys that need it: {count})"));
+            let why = "the newest keyring is damaged, or this identity cannot open it";
+            remains.unread.insert(0, format!("{why} (keys that need it: {})", without_keyring.len()));
             remains.may_hide_keys = true;
         }
         let fragments = &remains.fragments;
