@@ -18,6 +18,10 @@ impl ImportedAccount {
     /// colleague's name, which the person must then lose at once. It counts as a correction if the new name is already
     /// in use independently of the old one.
     ///
+    /// A row of a disabled account is no rename either, so that releasing the old name still offboards the leaver. If
+    /// tables later enable that account under its new name, the old name is dropped. An officer must then assign the
+    /// computers that have only the old name again, or a later holder of that name inherits them.
+    ///
     /// The service calls this and records the answer in the command, so the test can change without a feature level.
     ///
     /// # Errors
