@@ -19,8 +19,9 @@ impl ImportedAccount {
     /// in use independently of the old one.
     ///
     /// A row of a disabled account is no rename either, so that releasing the old name still offboards the leaver. If
-    /// tables later enable that account under its new name, the old name is dropped. An officer must then assign the
-    /// computers that have only the old name again, or a later holder of that name inherits them.
+    /// tables later enable that account under its new name, the old name is dropped, unless the user has signed in with
+    /// it. An officer must then assign the computers that have only the old name again, and release that name so that
+    /// its next holder does not inherit them.
     ///
     /// The service calls this and records the answer in the command, so the test can change without a feature level.
     ///

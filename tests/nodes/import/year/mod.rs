@@ -1,7 +1,7 @@
 //! A company's ordinary year, through the real commands: MBAM's export, and then exports of people, Entra and Intune after each
 //! month's changes. Nobody makes a mistake, so there is no undo and no restore.
 //!
-//! A new seed fails if a user is renamed and disabled in one month, and is later rehired. `ImportedAccount::is_rename` describes this
+//! A new seed can fail if a user is renamed and disabled in one month, and is later rehired. `ImportedAccount::is_rename` describes this
 //! known fault, and `STRONGROOM_SEED=7091332` shows it with separate files.
 
 mod company;
