@@ -17,7 +17,6 @@ use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
 use strongroom_util::error::without_number;
 use strongroom_util::net;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
@@ -58,7 +57,7 @@ pub(super) async fn dial(
     timeout(time, async {
         // With half of the time, so that a slow lookup is not reported as a slow node.
         let found = net::resolve(address, time / 2).await.map_err(DialError::Away)?;
-        let tcp = timeout(CONNECT_TIMEOUT, TcpStream::connect(found.as_slice())).await;
+        let tcp = timeout(CONNECT_TIMEOUT, found.connect()).await;
         let tcp = tcp.map_err(|_| DialError::Slow)?.map_err(DialError::Away)?;
         // Requests are small and callers wait for them: Nagle's algorithm would delay them.
         tcp.set_nodelay(true).map_err(DialError::Away)?;
@@ -88,7 +87,7 @@ pub(super) async fn dial(
 pub(super) async fn round_trip(address: &str) -> Option<Duration> {
     let found = net::resolve(address, MEASURE_TIMEOUT).await.ok()?;
     let started = Instant::now();
-    match timeout(MEASURE_TIMEOUT, TcpStream::connect(found.as_slice())).await {
+    match timeout(MEASURE_TIMEOUT, found.connect()).await {
         Ok(Ok(_)) => Some(started.elapsed()),
         _ => None,
     }

@@ -9,7 +9,6 @@ use rustls::ClientConfig;
 use strongroom_protocol::tls::connection_error;
 use strongroom_util::net;
 use strongroom_util::task::spawn;
-use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{DirectoryError, Entry, escaped};
@@ -91,7 +90,7 @@ impl Connection {
         let found = net::resolve(address_of(controller), net::LOOKUP_TIMEOUT).await;
         let found = found.map_err(|error| unusable(controller, &error))?;
         let open = async {
-            let tcp = StdStream::Tcp(TcpStream::connect(found.as_slice()).await?.into_std()?);
+            let tcp = StdStream::Tcp(found.connect().await?.into_std()?);
             // The library ignores StartTLS for ldaps://, and fails if an ldap:// server declines it.
             let settings = LdapConnSettings::new().set_std_stream(tcp).set_config(tls).set_starttls(true);
             LdapConnAsync::with_settings(settings, controller).await

@@ -4,6 +4,7 @@
 //! leaves it out; `tests/nodes/run` runs it.
 
 mod access;
+mod addresses;
 mod agent;
 mod audit;
 mod backup;

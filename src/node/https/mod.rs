@@ -2,7 +2,6 @@
 //! redirects.
 
 use std::io;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -70,7 +69,7 @@ pub(crate) fn send_through(
         let call = async {
             let tcp = match proxy {
                 Some(proxy) => proxy.tunnel(found, url.clone()).await?,
-                None => TcpStream::connect(found.as_slice()).await?,
+                None => found.connect().await?,
             };
             exchange(tcp, tls, &url, request, body).await
         };
@@ -141,10 +140,10 @@ impl OutboundProxy {
     }
 
     /// Connects to the proxy at the `found` addresses, and through it to `server`.
-    fn tunnel(self, found: Vec<SocketAddr>, server: Uri) -> BoxFuture<'static, io::Result<TcpStream>> {
+    fn tunnel(self, found: net::Addresses, server: Uri) -> BoxFuture<'static, io::Result<TcpStream>> {
         let connect = tower::service_fn(move |_: Uri| {
             let found = found.clone();
-            async move { TcpStream::connect(found.as_slice()).await.map(TokioIo::new) }.boxed()
+            async move { found.connect().await.map(TokioIo::new) }.boxed()
         });
         let mut tunnel = Tunnel::new(self.url.clone(), connect);
         if let Some(authorization) = self.authorization {

@@ -1,4 +1,4 @@
-//! Name resolution for every outgoing connection.
+//! Name resolution and connecting, for every outgoing connection.
 //!
 //! The system's resolver waits 5 seconds for a silent name server before it asks the next one, which is longer than
 //! our limits for connecting. So a lookup runs on its own thread, outlives the attempt that started it, and is shared
@@ -6,6 +6,8 @@
 //!
 //! Every connection still starts a lookup, so a host that moves is followed. An outdated address is harmless,
 //! because TLS verifies who answers.
+
+mod addresses;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+pub use self::addresses::Addresses;
 use crate::mutex::lock;
 use crate::private_file;
 
@@ -44,15 +47,15 @@ pub fn address(host: &str, port: u16) -> String {
 /// # Errors
 /// As [`resolve`], or the error of the connection.
 pub async fn connect(address: &str) -> io::Result<TcpStream> {
-    TcpStream::connect(resolve(address, LOOKUP_TIMEOUT).await?.as_slice()).await
+    resolve(address, LOOKUP_TIMEOUT).await?.connect().await
 }
 
 /// The socket addresses of `address`, which is `host:port`. Call it before a time limit for connecting starts.
 ///
 /// # Errors
 /// The name has never resolved, and does not within `patience`. The lookup continues, so a later call may succeed.
-pub async fn resolve(address: &str, patience: Duration) -> io::Result<Vec<SocketAddr>> {
-    SYSTEM.resolve(address, patience).await
+pub async fn resolve(address: &str, patience: Duration) -> io::Result<Addresses> {
+    SYSTEM.resolve(address, patience).await.map(Addresses::new)
 }
 
 /// Looks `address` up without falling back to its last good addresses.

@@ -21,7 +21,6 @@ use strongroom_util::error::root;
 use strongroom_util::mutex::lock;
 use strongroom_util::net;
 use strongroom_util::opaque::OpaqueArc;
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http;
@@ -183,7 +182,7 @@ impl VerifiedChannel {
             async move {
                 // With half of the time, so that a slow lookup is not logged as a slow node.
                 let found = net::resolve(&address, CONNECT_TIMEOUT / 2).await?;
-                let tcp = TcpStream::connect(found.as_slice()).await?;
+                let tcp = found.connect().await?;
                 tcp.set_nodelay(true)?;
                 let (stream, server) = tls.connect(tcp, expected).await.map_err(io::Error::other)?;
                 *lock(&answered) = Some(server);
