@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use rustix::process::geteuid;
 use strongroom_domain::values::ids::KeyId;
 use tokio::process::Command;
 use uuid::Uuid;
@@ -185,7 +186,11 @@ impl Cryptsetup<'_> {
 
     fn command(&self, words: &str) -> Result<Command, AgentError> {
         let mut command = self.locked("cryptsetup")?;
-        command.args(words.split_whitespace()).arg("--batch-mode").arg(&self.device);
+        // Some of cryptsetup's locks are in /run/cryptsetup, which only root may use. A user's image file is protected by
+        // the agent's own lock. A real disk always keeps both.
+        let is_users_file = !geteuid().is_root() && self.device.is_file();
+        command.args(words.split_whitespace()).args(is_users_file.then_some("--disable-locks"));
+        command.arg("--batch-mode").arg(&self.device);
         Ok(command)
     }
 

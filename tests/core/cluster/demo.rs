@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use strongroom::agent::has_cryptsetup;
 use strongroom::domain::values::ids::KeyId;
 use strongroom::local_cluster::LocalCluster;
 use strongroom::proto::FindRequest;
@@ -22,11 +23,13 @@ async fn the_demo_succeeds_and_leaves_no_secret_behind() {
         fs::read_dir(dir.path()).expect("readable").next().expect("it was kept").expect("readable").path();
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{stdout}\n{stderr}");
-    if has_programs(&["cryptsetup"]) {
+    if has_cryptsetup().await {
         assert!(
             stdout.contains("is revealed and unlocks it"),
             "a survivor's key opens a real volume: {stdout}"
         );
+    } else {
+        skip("cryptsetup 2.6 or later is not installed");
     }
     assert!(stdout.lines().count() <= 12 && stdout.lines().all(|line| line.len() <= 80), "{stdout}");
     assert!(stdout.split_whitespace().all(|word| word.parse::<KeyId>().is_err()), "{stdout}");
