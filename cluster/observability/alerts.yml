@@ -37,8 +37,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} knows of a second cluster with the same origin, or of a clone of a node"
-          description: "Keys may go to a cluster that will be discarded. status names the other process: stop it, and keep its disk (docs/servers/outages.md: two clusters; docs/reference/failures.md: a clone of a node)."
+          summary: "{{ $labels.instance }} knows of a second cluster with the same origin, of a clone of a node, or of two histories"
+          description: "Keys may go to a cluster that will be discarded. status names the other process: stop it, and keep its disk (docs/servers/outages.md: two clusters; docs/reference/failures.md: a clone of a node, two histories)."
 
       - alert: StrongroomNodeWithoutLeader
         expr: strongroom_raft_leader_known{job="strongroom"} == 0

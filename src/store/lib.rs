@@ -87,6 +87,7 @@
 //! | [`note`] | notes that must outlive a restart |
 //! | [`quarantine`] | why this node has taken itself out of service |
 //! | [`watermark`] | how far the log went, and that it came back shorter |
+//! | [`other_history`] | that a leader's log contradicts this node's |
 //! | [`journal`] | reveals without a quorum, until they are in the audit trail |
 //! | [`replaced`] | old states with keys that their replacement lacks |
 //! | [`cut_off`] | the keys of entries that Raft has removed from the log |
@@ -116,6 +117,7 @@ pub mod log;
 mod memtable;
 pub mod metrics;
 pub mod note;
+pub mod other_history;
 pub mod policy;
 pub mod quarantine;
 mod rebuild;

@@ -107,15 +107,32 @@ pub(super) fn has_more_changes(old: &Database, new: &Database, upto: u64) -> Res
     Ok(false)
 }
 
+/// Makes the database one of the [`Replaced`]. The next start rebuilds it from the snapshot and the log. Blocks.
+pub fn set_database_aside(directory: &DataDir) -> Result<(), StoreError> {
+    DatabaseDir::open(&directory.database(), CACHE_BYTES)?.give_up()
+}
+
 /// Makes `directory` that of a node without data; its old state becomes one of the [`Replaced`]. Repeat it
 /// after a crash: until it is complete, the node has all its data, or a part of the same history. Blocks.
 pub fn begin_anew(directory: &DataDir) -> Result<(), StoreError> {
     // The state first: if the node stops after that, log and snapshot can still restore it.
-    DatabaseDir::open(&directory.database(), CACHE_BYTES)?.give_up()?;
+    set_database_aside(directory)?;
     for path in [directory.log(), directory.snapshots()] {
         give_up(&path).map_err(StoreError::io("removing", &path))?;
     }
     Ok(())
+}
+
+/// After [`begin_anew`], makes the snapshot in [`DataDir::replacement`] the state of the node. If the node has not begun
+/// anew, that folder is left from a replacement that did not take place, and is removed. Blocks.
+pub fn take_replacement(directory: &DataDir) -> Result<(), StoreError> {
+    let (replacement, snapshots) = (directory.replacement(), directory.snapshots());
+    let taken = match (replacement.exists(), snapshots.exists()) {
+        (false, _) => Ok(()),
+        (true, true) => give_up(&replacement),
+        (true, false) => fs::rename(&replacement, &snapshots).and_then(|()| sync_dir(directory.path())),
+    };
+    taken.map_err(StoreError::io("moving", &replacement))
 }
 
 /// Removes a folder; under its own name it disappears in one step.

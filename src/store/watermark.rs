@@ -89,6 +89,9 @@ impl fmt::Display for Shortfall {
         if *promised == LogWatermark::default() {
             return f.write_str("its log of recent changes was lost or truncated");
         }
+        if found == promised {
+            return f.write_str("it has taken over the data of the nodes that continued without its changes");
+        }
         write!(f, "it has lost recent changes: its log ends at {found}, but had reached {promised}")
     }
 }

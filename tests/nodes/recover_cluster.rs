@@ -415,18 +415,26 @@ async fn a_recovery_advises_to_keep_and_salvage_the_old_disks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quarantined_or_removed_node_cannot_recover_the_cluster() {
+async fn a_removed_node_cannot_recover_the_cluster() {
+    let (test, cluster) = stopped_survivor().await;
+    let data = test.cluster.layout().node(1).expect("a node").data_path();
+    std::fs::write(data.join("removed"), "node 1 was removed").expect("written");
+    let why = "the cluster cannot be restored from this node (node 1 was removed";
+    assert_refused(&test, 1, &["--confirm", &cluster], why);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_survivor_recovers_the_cluster_although_it_is_quarantined() {
     let mut test = cluster_of(&[1], 1).await;
     let cluster = test.client("operator", &[1]).status().await.expect("status").cluster;
+    let kept = escrow(&test, &[1], 1, 3).await;
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
     let data = test.cluster.layout().node(1).expect("a node").data_path();
-    for (note, content, why) in [
-        ("quarantine.json", "{", "its record of an earlier quarantine cannot be read"),
-        ("removed", "node 1 was removed", "node 1 was removed"),
-    ] {
-        std::fs::write(data.join(note), content).expect("written");
-        let why = format!("the cluster cannot be restored from this node ({why}");
-        assert_refused(&test, 1, &["--confirm", &cluster], &why);
-        std::fs::remove_file(data.join(note)).expect("removed");
-    }
+    std::fs::write(data.join("quarantine.json"), "{").expect("written");
+    let remark = plan_of(&test, 1)["members"][0]["remark"].to_string();
+    assert!(remark.contains("out of service: its record of an earlier quarantine"), "{remark}");
+    document(&recover_cluster(&test, 1, &["--apply", "--confirm", &cluster]));
+    test.cluster.start(1).await.expect("it starts");
+    assert_all_held(&test, 1, &kept).await;
+    escrow(&test, &[1], 10, 1).await;
 }

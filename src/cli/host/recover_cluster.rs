@@ -306,6 +306,7 @@ fn members(survey: &Survey) -> Vec<MemberReport<'_>> {
         let survives = survivors.contains_key(&id);
         let remark = match found {
             Err(why) => why.clone(),
+            Ok(Survivor { unfit: Some(why), .. }) if survives => format!("out of service: {why}"),
             Ok(_) if id == survey.node && survey.running => "this node, running".to_owned(),
             Ok(_) if id == survey.node => "this node".to_owned(),
             Ok(it) if it.cluster != survey.local.cluster => match it.cluster {

@@ -269,8 +269,9 @@ impl AdminView {
             strongroom_quarantined = node.quarantine().is_some();
             /// 1 while this node does not vote because its log lacks entries that it had acknowledged.
             strongroom_in_doubt = node.shortfall().is_some();
-            /// 1 while this node knows of a clone of a member, or of a second cluster with the same origin.
-            strongroom_cluster_split = node.strays().is_split();
+            /// 1 while this node knows of a clone of a member, of a member with another history, or of a second cluster
+            /// with the same origin.
+            strongroom_cluster_split = node.strays().is_split() || node.maintenance.divergence.sees_two_histories();
             /// Earlier states on this node's disk with keys that the cluster lost and that are being
             /// restored.
             strongroom_states_set_aside = salvage.states as u64;

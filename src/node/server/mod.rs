@@ -191,14 +191,17 @@ fn claim(config: &Config) -> Result<Claimed, ServerError> {
         feature_level: config.upgrade.feature_level(),
         metrics: metrics.clone(),
     };
+    Ok(Claimed { tls, directory, key, options, storage: storage_options(config, &metrics) })
+}
+
+fn storage_options(config: &Config, metrics: &Metrics) -> StorageOptions {
     let policy = SnapshotPolicy { floor_bytes: config.raft.snapshot_log_bytes, ..SnapshotPolicy::default() };
     let log = LogOptions { metrics: metrics.log.clone(), ..LogOptions::default() };
     let state_store = StateStoreOptions {
         metrics: metrics.machine.clone(),
         ..StateStoreOptions::staggered(config.node_id)
     };
-    let storage = StorageOptions { log, machine: state_store, snapshots: policy };
-    Ok(Claimed { tls, directory, key, options, storage })
+    StorageOptions { log, machine: state_store, snapshots: policy }
 }
 
 /// The node as other members know it.

@@ -18,7 +18,7 @@ use strongroom_protocol::proto::{
 
 use super::authz::Caller;
 use super::remedy::INVITE_EMERGENCY_DESK;
-use super::remedy::{Concern, Remedy, RemedyStep};
+use super::remedy::{Concern, Remedy, RemedyStep, TWO_HISTORIES};
 use super::serving::ResponseStream;
 use super::sessions::OtherServer;
 use super::{Service, ServiceError, failing, health, now, places, settings, wire};
@@ -192,6 +192,9 @@ impl Service {
             feature_level_warnings(feature_level, &nodes).into_iter().map(|held| Remedy::Upgrade.of(held));
         let mut concerns: Vec<_> =
             held.chain(failed_drills.into_iter().map(|failed| Remedy::Drill.of(failed))).collect();
+        if answers.iter().flatten().any(|answer| answer.sees_two_histories) {
+            concerns.push(Remedy::TwoHistories.of(TWO_HISTORIES.to_owned()));
+        }
         concerns.extend(places::address_faults(&nodes, &answers, vitals.leader.is_some()));
         concerns.extend(places::distance_fault(&round_trips, self.node.options()));
         concerns.extend(self.receiver_concerns()?);
@@ -333,6 +336,7 @@ impl Service {
             failing_duties: self.failing_duties(),
             settings: Some(self.settings.as_ref().clone()),
             last_write_ms: self.last_stamp().map(|stamp| stamp.0),
+            sees_two_histories: self.node.maintenance.divergence.sees_two_histories(),
         })
     }
 

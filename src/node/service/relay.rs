@@ -4,6 +4,9 @@
 //! That node decides by its own state, and audits or journals a reveal as if the caller had asked there. The request
 //! keeps its id, so it has one record. No request goes to a node that is behind: it may still have a key that was
 //! purged, or a right that has ended. The key comes back sealed.
+//!
+//! Nothing is passed on between two [histories](crate::raft::disk_loss::fork): a higher index in one of them says nothing
+//! about the keys of the other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,6 +98,9 @@ impl Service {
 
     /// The node that has applied the most, if that is more than this one has, by a survey that is at most `age` old.
     pub(super) async fn node_ahead(&self, age: Duration) -> Option<NodeId> {
+        if self.node.maintenance.divergence.sees_two_histories() {
+            return None;
+        }
         let furthest = self.recent_survey(age).await.furthest;
         furthest.filter(|(applied, _)| *applied > self.node.applied()).map(|(_, node)| node)
     }
@@ -118,7 +124,7 @@ impl Service {
         let answers = join_all(others.map(|id| async move {
             let mut client = self.node.member_client(id)?;
             let described = timeout(SURVEY_TIMEOUT, client.describe(DescribeRequest {})).await.ok()?.ok()?;
-            let status = described.into_inner().status?;
+            let status = Some(described.into_inner()).filter(|other| !other.sees_two_histories)?.status?;
             (status.quarantine.is_empty() && status.opening_fault.is_empty()).then_some((status.applied, id))
         }));
         let furthest = answers.await.into_iter().flatten().max();

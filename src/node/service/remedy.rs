@@ -69,10 +69,14 @@ pub(super) enum Remedy {
     StopOldNode,
     StopOneCluster,
     Timing,
+    TwoHistories,
     Upgrade,
     Wait,
 }
 
+pub(super) const TWO_HISTORIES: &str = "the cluster has two histories, because a clone or an older copy of a node was \
+     started. Each node reveals the keys that it has. Erase no disk, stop any clone, and start all other nodes. If some \
+     are permanently lost, run `strongroom restore --dry-run`";
 pub(super) const INVITE_EMERGENCY_DESK: &str = "strongroom access invite NAME --role helpdesk-advanced";
 const LOG: &str = "journalctl -u strongroom -n 200";
 const RESTART: &str = "systemctl restart strongroom";
@@ -346,6 +350,21 @@ impl Remedy {
                  Restart one node at a time, and only while all others are running",
                 RESTART,
             )],
+            Self::TwoHistories => vec![
+                step(
+                    "If a clone of a node is running, stop and disable the service on the clone",
+                    STOP_FOR_GOOD,
+                ),
+                step(
+                    "On the host of each node that is offline, start the service. The history with a majority \
+                     continues, and gets the keys of the other",
+                    START,
+                ),
+                step(
+                    "If those nodes are permanently lost, check on each remaining node what can be restored",
+                    "strongroom restore --dry-run",
+                ),
+            ],
             Self::Upgrade => vec![step(
                 "Install the same version on every node, and remove upgrade.hold_feature_level from \
                  node.toml if it is set. Restart one node at a time, and only while all others are \

@@ -9,6 +9,7 @@
 //! <data>/log/           the Raft log (see `log`)
 //! <data>/base/          the database, which can be rebuilt (see `database`)
 //! <data>/snapshots/     the newest snapshot (see `snapshot`)
+//! <data>/replacement/   the snapshot that is about to replace the state (see `replaced`)
 //! <data>/cut-off/       keys of entries that Raft has removed from the log (see `cut_off`)
 //! <data>/journal/       reveals that were decided without a quorum (see `journal`)
 //! <data>/reserve        disk space for a start on a full disk (see `reserve`)
@@ -20,6 +21,7 @@
 //! <data>/members.json   the members, for a node that lost its state
 //! <data>/promises       the watermark: how far the log went (see `watermark`)
 //! <data>/doubt.json     the log came back shorter than that, and has not caught up (see `watermark`)
+//! <data>/other-history.json  a leader's log contradicts this node's (see `other_history`)
 //! <data>/quarantine.json  why the node has taken itself out of service (see `quarantine`)
 //! <data>/recovery.json  an unfinished restore from this data (see `recovery`)
 //! <data>/keyring.stand-in  a keyring, sealed to an identity that has replaced a lost one
@@ -195,6 +197,11 @@ impl DataDir {
         self.path.join("snapshots")
     }
 
+    /// The folder of the snapshot that is about to replace the state.
+    pub fn replacement(&self) -> PathBuf {
+        self.path.join("replacement")
+    }
+
     /// The folder of the journal.
     pub fn journal(&self) -> PathBuf {
         self.path.join("journal")
@@ -235,6 +242,11 @@ impl DataDir {
     #[doc(hidden)]
     pub fn doubt(&self) -> PathBuf {
         self.recovering_note()
+    }
+
+    /// The note that a leader has another history.
+    pub fn other_history(&self) -> PathBuf {
+        self.path.join("other-history.json")
     }
 
     /// The note that the node is quarantined.

@@ -239,6 +239,7 @@ impl Host {
         }
         life.clone().watch_salvage();
         life.clone().watch_commits();
+        life.clone().reunite();
         if voting_state == VotingState::None {
             life.come_back();
         }

@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime as _;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use strongroom::domain::command::Action;
 use strongroom::domain::state::LogPosition;
 use strongroom::domain::state::features::FeatureLevel;
 use strongroom::domain::values::ids::NodeId;
-use strongroom::raft::disk_loss::fork::{contradicts, follows_another, leads};
+use strongroom::raft::disk_loss::fork::{confirms, contradicts, follows_another, leads};
 use strongroom::raft::disk_loss::recovering::VotingState;
 use strongroom::raft::storage::log_store::{log_id, position};
 use strongroom::raft::types::{EncodedCommands, LogId, Vote};
+use strongroom::store::other_history::OtherHistory;
 use strongroom::store::watermark::{LogWatermark, Shortfall};
 
 use crate::host::{DatabaseFate, ELECTION_MAX_MS, Life};
@@ -29,8 +30,26 @@ const RETRY: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(2);
 
 impl Life {
-    /// Whether it takes `request` of a leader that knows it to have acknowledged `known`.
-    pub fn admits(
+    /// What openraft gets to see of `request`, from a leader that knows this node to have acknowledged `known`.
+    pub fn admit(
+        self: &Arc<Self>,
+        mut request: AppendEntriesRequest<Simulated>,
+        known: Option<LogWatermark>,
+    ) -> Option<AppendEntriesRequest<Simulated>> {
+        if !self.admits(&request, known) {
+            return None;
+        }
+        let disk = self.host.disk();
+        let log = disk.written();
+        let sent = request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.log_id));
+        let committed = log.committed.max(log.purged).as_ref().map(position);
+        let is_confirmed =
+            confirms(committed, sent.map(position), |position| Ok(log.holds(log_id(position))));
+        request.leader_commit = request.leader_commit.filter(|_| is_confirmed.expect("it is in memory"));
+        Some(request)
+    }
+
+    fn admits(
         self: &Arc<Self>,
         request: &AppendEntriesRequest<Simulated>,
         known: Option<LogWatermark>,
@@ -39,7 +58,6 @@ impl Life {
         if !self.voting_state().follows(term) {
             return false;
         }
-        self.begins_new_term();
         let found = self.host.disk().written().watermark();
         let known = known.filter(|_| self.voting_state().votes());
         if let Some(promised) = known.filter(|known| found < *known) {
@@ -47,10 +65,12 @@ impl Life {
             return false;
         }
         let entries = request.entries.iter().map(|entry| &entry.log_id);
-        self.shares_history(
-            &request.vote,
-            request.leader_commit.iter().chain(&request.prev_log_id).chain(entries),
-        )
+        let named = request.leader_commit.iter().chain(&request.prev_log_id).chain(entries);
+        let shares_history = self.shares_history(&request.vote, named);
+        if shares_history {
+            self.begins_new_term();
+        }
+        shares_history
     }
 
     /// Whether the entries that `leader` names are not others than it knows to be committed, and it is the only leader of its term.
@@ -69,12 +89,61 @@ impl Life {
                 && !self.raft().is_some_and(|raft| leads(&raft.metrics().borrow_watched(), ELECTION_MAX_MS));
             (log.watermark(), follows_another || is_forked.expect("it is in memory"))
         };
-        let term = leader.leader_id.term;
-        if is_forked && found.term <= term {
-            self.world.count("histories that parted");
-            self.set_aside();
+        let other = OtherHistory { leader: leader.leader_id.voted_for, term: leader.leader_id.term };
+        if found.term > other.term {
+            return true;
         }
-        !is_forked || found.term > term
+        let is_noted = self.other_history() == Some(other);
+        if is_forked
+            && !is_noted
+            && let Ok(storage) = self.storage()
+        {
+            self.world.count("histories that parted");
+            let is_first = storage.other_history.current().is_none();
+            storage.other_history.set(other).expect("it is noted");
+            if is_first {
+                self.clone().reunite();
+            }
+        }
+        !is_forked && !is_noted
+    }
+
+    fn other_history(&self) -> Option<OtherHistory> {
+        self.storage().ok()?.other_history.current()
+    }
+
+    /// Whether it considers the candidate of `request`.
+    pub fn may_vote_for(&self, request: &VoteRequest<Simulated>) -> bool {
+        let term_of = |last: Option<LogId>| last.as_ref().map_or(0, |last| position(last).term);
+        let (candidate, last_term) = (request.vote.leader_id.voted_for, term_of(request.last_log_id));
+        let own_last_term = term_of(self.host.disk().written().last());
+        self.voting_state().votes()
+            && !self
+                .other_history()
+                .is_some_and(|other| other.is_that_of(candidate, last_term, own_last_term))
+    }
+
+    /// Gives way to the other history once that commits without it, or forgets it once its own has a leader. The product
+    /// fetches a snapshot before it gives way. Here the node starts empty.
+    pub fn reunite(self: Arc<Self>) {
+        SimRuntime::spawn(async move {
+            while let Some(other) = self.other_history().filter(|_| self.is_on()) {
+                let is_current = self.host.disk().written().watermark().term <= other.term;
+                let entry = if is_current { self.request_entry_of(other.leader).await } else { None };
+                let (Some(raft), Ok(storage)) = (self.raft(), self.storage()) else { return };
+                if entry.is_some_and(|entry| entry.term == other.term) {
+                    return self.set_aside();
+                }
+                let metrics = raft.metrics().borrow_watched().clone();
+                let has_leader = metrics.current_leader.is_some() && metrics.current_term > other.term;
+                if has_leader && storage.other_history.current() == Some(other) {
+                    self.world.count("histories that prevailed");
+                    return storage.other_history.lift().expect("it is lifted");
+                }
+                drop((raft, storage));
+                SimRuntime::sleep(RETRY).await;
+            }
+        });
     }
 
     /// Sets its state aside, to follow the others and give back what they lack.
@@ -131,28 +200,33 @@ impl Life {
         let id = self.host.id;
         let others: Vec<NodeId> = self.world.in_use().iter().map(|host| host.id).collect();
         for other in others.into_iter().filter(|other| *other != id) {
-            let raise = Action::RaiseFeatureLevel(FeatureLevel::FIRST);
-            let commands = EncodedCommands::one(&self.own_command(raise));
-            let call = self.world.call(self, other, "readmit", move |raft| {
-                let commands = commands.clone();
-                async move {
-                    let written = raft.client_write(commands).await.ok()?;
-                    drop(raft.trigger().allow_next_revert(&id, true).await);
-                    Some(position(&written.log_id))
-                }
-            });
-            if let Ok(Ok(Some(entry))) = SimRuntime::timeout(PATIENCE, call).await {
+            if let Some(entry) = self.request_entry_of(other).await {
                 return Some(entry);
             }
         }
         None
     }
+
+    async fn request_entry_of(&self, other: NodeId) -> Option<LogPosition> {
+        let id = self.host.id;
+        let raise = Action::RaiseFeatureLevel(FeatureLevel::FIRST);
+        let commands = EncodedCommands::one(&self.own_command(raise));
+        let call = self.world.call(self, other, "readmit", move |raft| {
+            let commands = commands.clone();
+            async move {
+                let written = raft.client_write(commands).await.ok()?;
+                drop(raft.trigger().allow_next_revert(&id, true).await);
+                Some(position(&written.log_id))
+            }
+        });
+        SimRuntime::timeout(PATIENCE, call).await.ok()?.ok()?
+    }
 }
 
 impl World {
-    /// Whether node `to` votes.
-    pub fn votes(self: &Arc<Self>, to: NodeId) -> bool {
-        self.life_of(to).is_some_and(|life| life.voting_state().votes())
+    /// Whether node `to` considers the candidate of `request`.
+    pub fn votes(self: &Arc<Self>, to: NodeId, request: &VoteRequest<Simulated>) -> bool {
+        self.life_of(to).is_some_and(|life| life.may_vote_for(request))
     }
 
     /// Whether every node has all that it ever acknowledged, as far as is known.

@@ -109,7 +109,7 @@ impl Wire {
             let (world, life) = (self.life.world.clone(), target.clone());
             let frames = frames.buffered(UNDER_WAY_MAX);
             let frames =
-                frames.map(move |frame| frame.filter(|request| life.admits(request, world.known(from, to))));
+                frames.map(move |frame| frame.and_then(|request| life.admit(request, world.known(from, to))));
             frames.take_while(move |frame| {
                 broken.fetch_or(frame.is_none(), Ordering::Relaxed);
                 std::future::ready(frame.is_some())
@@ -175,9 +175,9 @@ impl RaftNetworkV2<Simulated> for Wire {
                 let (request, world) = (request.clone(), world.clone());
                 async move {
                     let life = world.life_of(to).ok_or("it has crashed")?;
-                    if !life.admits(&request, world.known(from, to)) {
+                    let Some(request) = life.admit(request, world.known(from, to)) else {
                         return Err("it is in doubt".to_owned());
-                    }
+                    };
                     raft.append_entries(request).await.map_err(|error| error.to_string())
                 }
             })
@@ -219,7 +219,7 @@ impl RaftNetworkV2<Simulated> for Wire {
                 let (request, world) = (request.clone(), world.clone());
                 async move {
                     let life = world.life_of(to).ok_or("it has crashed")?;
-                    if !life.voting_state().votes() {
+                    if !life.may_vote_for(&request) {
                         return Err("it is in doubt".to_owned());
                     }
                     take_new_term(&life, &raft).await;
@@ -240,7 +240,7 @@ impl RaftNetworkV2<Simulated> for Wire {
     ) -> Rpc<VoteResponse<Simulated>> {
         let (world, to) = (self.life.world.clone(), self.to);
         self.ask(option.hard_ttl(), "pre-vote", move |raft| {
-            let (request, votes) = (request.clone(), world.votes(to));
+            let (request, votes) = (request.clone(), world.votes(to, &request));
             async move {
                 if !votes {
                     return Err("it is in doubt".to_owned());
@@ -279,7 +279,8 @@ impl RaftNetworkV2<Simulated> for Wire {
         self.life.world.count("leaderships handed over");
         let (world, to) = (self.life.world.clone(), self.to);
         self.ask(option.hard_ttl(), "transfer", move |raft| {
-            let (request, votes) = (request.clone(), world.votes(to));
+            let votes = world.life_of(to).is_some_and(|life| life.voting_state().votes());
+            let request = request.clone();
             async move {
                 if !votes {
                     return Err("it is in doubt".to_owned());

@@ -30,7 +30,8 @@ const QUORUM_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 impl Consensus {
     /// The last known leader, which may be down. Requests go to it.
     pub fn leader(&self) -> Option<NodeId> {
-        self.core.raft.server_metrics().borrow_watched().current_leader
+        let leader = self.core.raft.server_metrics().borrow_watched().current_leader;
+        leader.filter(|_| !self.has_leader_of_other_history())
     }
 
     /// Whether this node leads, as far as it knows.

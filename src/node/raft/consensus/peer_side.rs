@@ -8,7 +8,7 @@ use std::future::ready;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use strongroom_domain::mutation::Mutation;
 use strongroom_domain::values::ids::NodeId;
@@ -85,10 +85,13 @@ impl Consensus {
         let quorum_ages = Arc::new(Mutex::new(VecDeque::new()));
         let sent_ages = quorum_ages.clone();
         let weak = self.downgrade();
-        // An invalid append ends the stream. The leader then opens another.
+        // The leader that has shown that it has this node's history: see `fork::confirms`.
+        let mut confirmed = None;
+        // A refused append ends the stream with an error, so that the leader pauses before it opens another.
+        let (refuse, refusal) = std::sync::mpsc::channel();
         let requests = frames
             .map(move |frame| {
-                let request: AppendEntriesRequest<TypeConfig> = format::decode(&frame.body)?;
+                let mut request: AppendEntriesRequest<TypeConfig> = format::decode(&frame.body)?;
                 check_sender(caller, &request.vote)?;
                 if let Some(core) = weak.upgrade() {
                     let consensus = Self { core };
@@ -97,19 +100,27 @@ impl Consensus {
                         .acknowledged
                         .map(|watermark| LogWatermark { term: watermark.term, index: watermark.index });
                     consensus.check_append(&request, acknowledged)?;
+                    if confirmed == Some(request.vote) || consensus.is_confirmed_by(&request)? {
+                        confirmed = Some(request.vote);
+                    } else {
+                        request.leader_commit = None;
+                    }
                 }
                 sent_ages.lock().unwrap_or_else(PoisonError::into_inner).push_back(frame.quorum_age_ms);
                 Ok::<_, NodeError>(request)
             })
-            .inspect(move |request| {
-                if let Err(error) = request {
-                    tracing::error!(%error, caller, "an append is refused");
-                }
-            })
+            .map(move |request| request.map_err(|error| drop(refuse.send(error))))
             .take_while(|request| ready(request.is_ok()))
             .filter_map(|request| ready(request.ok()));
+        let refusal = stream::once(async move { refusal.try_recv().ok() }).filter_map(move |error| {
+            // These last, and were logged when they began.
+            if let Some(error) = error.as_ref().filter(|error| !matches!(error, NodeError::Excluded(_))) {
+                tracing::error!(%error, caller, "an append is refused");
+            }
+            ready(error.map(Err))
+        });
         let (quorum, contacts) = (self.core.quorum.clone(), self.core.contacts.clone());
-        self.core.raft.stream_append(requests).map(move |answer| {
+        let answers = self.core.raft.stream_append(requests).map(move |answer| {
             let answer = answer.map_err(fatal)?;
             let age = quorum_ages.lock().unwrap_or_else(PoisonError::into_inner).pop_front().flatten();
             if answer.is_ok() {
@@ -120,7 +131,8 @@ impl Consensus {
                 quorum.record(Duration::from_millis(age));
             }
             Ok(envelope(&AppendAnswer::from(answer)))
-        })
+        });
+        answers.chain(refusal)
     }
 
     /// Answers a vote request from `caller`.
@@ -131,6 +143,7 @@ impl Consensus {
         self.check_votes()?;
         let request: Candidacy = format::decode(request)?;
         check_sender(caller, &request.vote)?;
+        self.check_history_of_candidate(caller, request.last_log_id.as_ref())?;
         self.core.disk_loss.new_term.take().await;
         let own = self.core.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(fatal)?;
         let answer = self.core.raft.vote(request.into_vote(own)).await.map_err(fatal)?;
@@ -145,6 +158,7 @@ impl Consensus {
         self.check_votes()?;
         let request: Candidacy = format::decode(request)?;
         check_sender(caller, &request.vote)?;
+        self.check_history_of_candidate(caller, request.last_log_id.as_ref())?;
         let answer = self.core.raft.pre_vote(request.into_pre_vote()).await.map_err(fatal)?;
         Ok(envelope(&answer))
     }

@@ -1,14 +1,18 @@
-//! Detects that the cluster has continued without entries that this node knows to be committed,
-//! and keeps them for salvage.
+//! Brings two histories of the cluster together again, and loses the keys of neither.
 //!
-//! Raft rules this out unless a majority forgets what it acknowledged, for example because two of three disks
-//! were put back to an older copy. Then only this node has what the others lost, and openraft would either
-//! stop or mix the two histories.
+//! Raft rules two histories out unless a majority forgets what it acknowledged: two of three disks were put back to an
+//! older copy, or an old clone of a node was elected. openraft would then either stop or mix them. So a node checks every
+//! entry that a leader names before openraft does. If one contradicts an entry that the node knows to be committed:
 //!
-//! So the node checks every entry that a leader names before openraft does. If the leader has another
-//! history, the node notes that and stops. The process starts it again by itself. The node then sets its
-//! state aside and starts with an empty one, like a [`recovering`](super::recovering) node. From the old
-//! state it returns what the cluster lacks ([`salvage`](super::salvage)).
+//! 1. The node notes the [`OtherHistory`], and neither follows that leader nor elects a node that has its entries. It keeps
+//!    its state and serves the help desk. It has forgotten nothing, so it still votes for the nodes of its own history.
+//! 2. If those are a majority, they elect a leader. The note is lifted, and the nodes of the other history get to step 1.
+//! 3. If the other leader commits an entry without this node, that history has a majority. The node fetches its snapshot,
+//!    and only then stops. The process starts it again, with its state set aside and that snapshot in its place.
+//! 4. The node is [`recovering`](super::recovering) until it has caught up. From the old state it then returns what the
+//!    cluster lacks ([`salvage`](super::salvage)).
+//!
+//! If neither history has a majority, nothing changes until more nodes return, or an operator restores the cluster.
 //!
 //! Before the state is set aside, all entries of the log are applied to it, even those that are not known to
 //! be committed. A caller may have been told that they are, and a key too many does no harm.
@@ -21,18 +25,30 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::{Instant as _, RaftMetrics, RaftTypeConfig};
 use strongroom_domain::mutation::Mutation;
 use strongroom_domain::state::LogPosition;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::log::LogState;
+use strongroom_store::other_history::OtherHistory;
 use strongroom_store::replaced;
+use strongroom_store::snapshot::Snapshots;
 use strongroom_store::watermark::{LogWatermark, RecoveringNote, Shortfall};
+use tokio::time::sleep;
 
-use crate::raft::StopReason;
+use super::recovering::request_readmission_of;
+use crate::duties::{Failure, report};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
+use crate::raft::maintenance::fetch_snapshot::fetch;
 use crate::raft::storage::log_store::{position, vote_of};
 use crate::raft::storage::{Storage, StorageOptions};
-use crate::raft::types::{TypeConfig, Vote};
+use crate::raft::types::{LogId, TypeConfig, Vote};
+use crate::raft::{StopReason, on_own_thread};
+
+/// Between two checks whether one of the histories has a majority.
+const RETRY: Duration = Duration::from_millis(500);
+/// The pause after the other history's snapshot could not be fetched. Each attempt costs that history an entry.
+const RETRY_AFTER_FAILURE: Duration = Duration::from_secs(5);
 
 impl Consensus {
     /// Checks that this node can follow the leader that sends `request`. `known` is what this node
@@ -40,14 +56,13 @@ impl Consensus {
     ///
     /// # Errors
     /// [`PeerError::Recovering`](crate::raft::network::PeerError::Recovering) if this node is recovering,
-    /// or starts recovering now.
+    /// or starts recovering now. Otherwise as [`Consensus::check_history`].
     pub(in crate::raft) fn check_append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
         known: Option<LogWatermark>,
     ) -> Result<(), NodeError> {
         self.check_follows(request.vote.leader_id.term)?;
-        self.disk_loss().new_term.heard_of_a_leader();
         let found = self.storage().log.watermark().map_err(StoreError::Log)?;
         // A recovering node already knows that its log is short.
         let known =
@@ -62,14 +77,16 @@ impl Consensus {
         }
         let named = request.leader_commit.iter().chain(&request.prev_log_id);
         let named = named.chain(request.entries.iter().map(|entry| &entry.log_id));
-        self.check_history(&request.vote, named.map(position))
+        self.check_history(&request.vote, named.map(position))?;
+        self.disk_loss().new_term.heard_of_a_leader();
+        Ok(())
     }
 
     /// Checks that the entries in `named` do not contradict those that this node knows to be committed, and
     /// that `leader` is the only leader of its term that this node has followed.
     ///
     /// # Errors
-    /// As [`Consensus::check_append`].
+    /// [`NodeError::Excluded`] if the leader has another history.
     pub(in crate::raft) fn check_history(
         &self,
         leader: &Vote,
@@ -78,26 +95,130 @@ impl Consensus {
         if Mutation::MixHistories.is_active() {
             return Ok(());
         }
-        let log = &self.storage().log;
-        let LogState { vote, committed, purged, .. } = log.state().map_err(StoreError::Log)?;
-        let committed = committed.max(purged);
+        let Storage { log, other_history: note, .. } = self.storage();
+        let other = OtherHistory { leader: leader.leader_id.voted_for, term: leader.leader_id.term };
         // The vote is read from the log, because openraft forgets at a start that this node was the leader.
-        let follows_another = vote.is_some_and(|vote| follows_another(&vote_of(vote), leader))
-            && !leads(&self.raft().metrics().borrow_watched(), self.options().election_max_ms);
-        if !follows_another
-            && !contradicts(committed, named, |position| log.holds(position)).map_err(StoreError::Log)?
-        {
+        let vote = log.vote().map_err(StoreError::Log)?;
+        if vote.is_some_and(|vote| vote.term > other.term) {
+            // The leader is an old one. openraft rejects it, and so makes it step down.
             return Ok(());
         }
-        let found = log.watermark().map_err(StoreError::Log)?;
-        if found.term > leader.leader_id.term {
-            // The leader is an old one. openraft rejects it.
-            return Ok(());
+        // Once noted, even its heartbeats are refused: they would keep this node from electing another leader.
+        if note.current() != Some(other) {
+            let follows_another = vote.is_some_and(|vote| follows_another(&vote_of(vote), leader))
+                && !leads(&self.raft().metrics().borrow_watched(), self.options().election_max_ms);
+            if !follows_another && !self.is_contradicted_by(named)? {
+                return Ok(());
+            }
+            tracing::error!(why = %other, "the cluster has two histories: this node keeps its own until one has a quorum");
+            note.set(other)?;
         }
-        Err(self.start_recovering(Shortfall { promised: found, found, has_followed: true, is_forked: true }))
+        Err(self.lacks_my_changes())
     }
 
-    /// Resolves once this node has found that the cluster continued without its entries.
+    /// Whether `request`, which [`Consensus::check_append`] has accepted, proves that its leader has this node's history.
+    ///
+    /// # Errors
+    /// [`StoreError::Log`].
+    pub(in crate::raft) fn is_confirmed_by(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<bool, StoreError> {
+        let log = &self.storage().log;
+        let LogState { committed, purged, .. } = log.state().map_err(StoreError::Log)?;
+        let sent = request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.log_id));
+        confirms(committed.max(purged), sent.map(position), |position| log.holds(position))
+            .map_err(StoreError::Log)
+    }
+
+    fn lacks_my_changes(&self) -> NodeError {
+        NodeError::Excluded(format!("it lacks changes that node {} has", self.options().id))
+    }
+
+    /// Whether a node that has the entries in `named` has another history than this node.
+    ///
+    /// # Errors
+    /// [`StoreError::Log`].
+    pub(in crate::raft) fn is_contradicted_by(
+        &self,
+        named: impl IntoIterator<Item = LogPosition>,
+    ) -> Result<bool, StoreError> {
+        let log = &self.storage().log;
+        let LogState { committed, purged, .. } = log.state().map_err(StoreError::Log)?;
+        contradicts(committed.max(purged), named, |position| log.holds(position)).map_err(StoreError::Log)
+    }
+
+    /// Checks that `candidate`, whose log ends at `last`, is not known to have another history. Its later term
+    /// would win every election, although its voters could not follow it.
+    ///
+    /// # Errors
+    /// [`NodeError::Excluded`].
+    pub(in crate::raft) fn check_history_of_candidate(
+        &self,
+        candidate: NodeId,
+        last: Option<&LogId>,
+    ) -> Result<(), NodeError> {
+        let own_last_term = self.storage().last_log_term();
+        match self.other_history().zip(last.map(position)) {
+            Some((other, last)) if other.is_that_of(candidate, last.term, own_last_term) => {
+                Err(self.lacks_my_changes())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The leader that this node does not follow, because it has another history.
+    pub fn other_history(&self) -> Option<OtherHistory> {
+        self.storage().other_history.current()
+    }
+
+    /// Whether openraft still takes the leader of another history for this node's, from before it was found out.
+    pub(in crate::raft) fn has_leader_of_other_history(&self) -> bool {
+        self.other_history().is_some_and(|other| {
+            let vote = self.raft().server_metrics().borrow_watched().vote.leader_id;
+            (vote.voted_for, vote.term) == (other.leader, other.term)
+        })
+    }
+
+    /// Does steps 2 and 3 of the module documentation whenever there is another history.
+    pub(in crate::raft) async fn reunite(self) {
+        loop {
+            self.storage().other_history.until(Option::is_some).await;
+            let outcome = self.follow_the_majority().await;
+            let pause = if outcome.is_ok() { RETRY } else { RETRY_AFTER_FAILURE };
+            let failed =
+                |error: &NodeError| tracing::warn!(%error, "this node cannot join the other history yet");
+            report(outcome.inspect_err(failed).map_err(Failure::from));
+            sleep(pause).await;
+        }
+    }
+
+    async fn follow_the_majority(&self) -> Result<(), NodeError> {
+        let Some(other) = self.other_history() else { return Ok(()) };
+        // Once this node is in a later term, the leader is an old one.
+        if self.metrics().current_term <= other.term
+            && let Some(peer) = self.member_connection(other.leader)
+            && let Some(entry) = request_readmission_of(other.leader, peer.clone()).await
+            // If the leader is a clone, its original has answered.
+            && entry.term == other.term
+        {
+            let folder = self.directory().replacement();
+            let replacement = on_own_thread(move || Ok(Snapshots::open(&folder)?)).await?;
+            let file = fetch(peer, &replacement, entry.index).await?;
+            on_own_thread(move || Ok(replacement.keep(file)?)).await?;
+            let found = self.storage().log.watermark().map_err(StoreError::Log)?;
+            self.start_recovering(Shortfall { promised: found, found, has_followed: true, is_forked: true });
+            // This node is about to stop.
+            return std::future::pending().await;
+        }
+        if self.leader_in_contact().is_some() && self.other_history() == Some(other) {
+            tracing::info!("the history of this node has a quorum");
+            self.storage().other_history.lift()?;
+        }
+        Ok(())
+    }
+
+    /// Resolves once this node has to stop, to give way to another history.
     pub(in crate::raft) async fn forked(&self) -> NodeError {
         self.storage().doubt.until(|shortfall| shortfall.is_some_and(|shortfall| shortfall.is_forked)).await;
         StopReason::Forked.into()
@@ -147,25 +268,47 @@ pub fn contradicts(
     Ok(false)
 }
 
-/// Sets the state in `directory` aside if the last run of the node found that the cluster had
-/// continued without its entries.
+/// Whether a leader that has the entries in `sent` has all of this node's up to `committed`. The arguments are those of
+/// [`contradicts`].
+///
+/// Until a leader has shown this, openraft must not learn its commit index. It would keep that index if the leader turned
+/// out to have another history, and later commit entries that this history lacks.
+///
+/// # Errors
+/// As `holds`.
+pub fn confirms(
+    committed: Option<LogPosition>,
+    sent: impl IntoIterator<Item = LogPosition>,
+    holds: impl Fn(LogPosition) -> io::Result<bool>,
+) -> io::Result<bool> {
+    let Some(committed) = committed else { return Ok(true) };
+    sent.into_iter().find(|position| position.index >= committed.index).map_or(Ok(false), holds)
+}
+
+/// Sets the state in `directory` aside and puts its replacement in its place, if the last run of the node gave way to
+/// another history.
 ///
 /// # Errors
 /// As [`Storage::open`]; [`StoreError::Io`].
 pub async fn set_aside(directory: &DataDir, options: &StorageOptions) -> Result<(), StoreError> {
     let note = RecoveringNote::open(&directory.recovering_note())?;
-    let Some(forked) = note.current().filter(|shortfall| shortfall.is_forked) else { return Ok(()) };
-    let storage = Storage::open(directory, options.clone()).await?;
-    // If this fails, the log stays: it may have entries that no other node has.
-    let replayed = storage.replay_all().await;
-    let closed = storage.close().await;
-    drop(storage);
-    replayed.and(closed)?;
-    replaced::begin_anew(directory)?;
-    tracing::warn!(
-        "the state of this node is set aside: the keys in it that the cluster lacks will be returned"
-    );
-    note.set(Shortfall { is_forked: false, ..forked })
+    if let Some(forked) = note.current().filter(|shortfall| shortfall.is_forked) {
+        let storage = Storage::open(directory, options.clone()).await?;
+        // If this fails, the log stays: it may have entries that no other node has.
+        let replayed = storage.replay_all().await;
+        let closed = storage.close().await;
+        let other_history = storage.other_history.clone();
+        drop(storage);
+        replayed.and(closed)?;
+        replaced::begin_anew(directory)?;
+        other_history.lift()?;
+        tracing::warn!(
+            "the state of this node is set aside: the keys in it that the cluster lacks will be returned"
+        );
+        // Before the replacement moves in: after a crash, it would otherwise be set aside too.
+        note.set(Shortfall { is_forked: false, ..forked })?;
+    }
+    replaced::take_replacement(directory)
 }
 
 #[cfg(test)]
@@ -186,6 +329,17 @@ mod tests {
         assert!(contradicted(&[at(4, 12)]), "a snapshot beyond the log cannot have an earlier term");
         assert!(!contradicted(&[at(5, 12)]), "but it can have the same");
         assert!(!contradicts(None, [at(6, 7)], holds).unwrap(), "nothing is known to be committed");
+    }
+
+    #[test]
+    fn a_history_is_confirmed_by_an_entry_at_or_after_the_last_committed_one() {
+        let at = |term, index| LogPosition { term, index };
+        let holds = |position: LogPosition| Ok([at(3, 8), at(5, 9), at(5, 10)].contains(&position));
+        let confirmed = |sent: &[LogPosition]| confirms(Some(at(5, 9)), sent.iter().copied(), holds).unwrap();
+        assert!(confirmed(&[at(3, 8), at(5, 9), at(6, 10)]) && confirmed(&[at(5, 10)]));
+        assert!(!confirmed(&[]), "the first heartbeat of a leader names no entry");
+        assert!(!confirmed(&[at(3, 8)]) && !confirmed(&[at(7, 22)]));
+        assert!(confirms(None, [], holds).unwrap(), "an empty node takes any history");
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`recovering`] | a node whose log lacks acknowledged entries does not vote until it has caught up |
 //! | [`terms`] | no term has two leaders, even if voters have forgotten their votes |
-//! | [`fork`] | a node with committed entries that the cluster lacks sets its state aside |
+//! | [`fork`] | of two histories, the one with a majority goes on, and the other is set aside |
 //! | [`salvage`] | what the cluster has lost comes back: from a node's own disk, an old node, or an old disk |
 //! | `member_list` | a node that has lost its log or its state still finds the other members |
 

@@ -71,6 +71,7 @@ use crate::raft::consensus::leader::{Forwarded, PROPOSE_TIMEOUT};
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
+use crate::raft::network::peers::PeerClient;
 
 /// Between two requests to be readmitted, and between two checks whether the log has caught up.
 const RETRY: Duration = Duration::from_millis(500);
@@ -260,23 +261,9 @@ impl Consensus {
             // The configuration was in the log that was lost.
             members = listed_members(self.directory());
         }
-        let requests = members.into_iter().filter(|(id, _)| *id != own).map(|(id, member)| {
-            let mut client = self.peer_clients().control(id, &member);
-            async move {
-                let answer = timeout(PROPOSE_TIMEOUT, client.readmit(ReadmitRequest {})).await.ok()?;
-                let entry = answer
-                    .inspect_err(|status| {
-                        tracing::debug!(
-                            node = id,
-                            status = strongroom_protocol::proto::status_text(status),
-                            "another node has not allowed this one to vote again yet. This node keeps asking"
-                        );
-                    })
-                    .ok()?;
-                let entry = entry.into_inner();
-                Some(LogPosition { term: entry.term, index: entry.index })
-            }
-        });
+        let others = members.into_iter().filter(|(id, _)| *id != own);
+        let requests =
+            others.map(|(id, member)| request_readmission_of(id, self.peer_clients().control(id, &member)));
         let mut answers: FuturesUnordered<_> = requests.collect();
         while let Some(answer) = answers.next().await {
             if answer.is_some() {
@@ -314,6 +301,22 @@ impl Consensus {
         }
         Ok(entry)
     }
+}
+
+/// Asks the member `id` to commit an entry for this node. Returns its position; `None` unless that member leads a quorum.
+pub(super) async fn request_readmission_of(id: NodeId, mut client: PeerClient) -> Option<LogPosition> {
+    let answer = timeout(PROPOSE_TIMEOUT, client.readmit(ReadmitRequest {})).await.ok()?;
+    let entry = answer
+        .inspect_err(|status| {
+            tracing::debug!(
+                node = id,
+                status = strongroom_protocol::proto::status_text(status),
+                "another node has not allowed this one to vote again yet. This node keeps asking"
+            );
+        })
+        .ok()?;
+    let entry = entry.into_inner();
+    Some(LogPosition { term: entry.term, index: entry.index })
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@
 //! repair runs in a task of its own (`repair`). The comparisons go on while a snapshot is
 //! fetched, so that this node still hands over the leadership, and notices when there is no leader.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -88,6 +89,8 @@ pub struct Divergence {
 struct DivergenceStatus {
     /// The result of the last comparison.
     agreement: Mutex<Agreement>,
+    /// By voter: whether it had another history when it last answered.
+    other_histories: Mutex<BTreeMap<NodeId, bool>>,
     stalls: StallDetector,
     /// The size of the log, once it has passed its bound during a quarantine.
     overflow: watch::Sender<Option<HeldLog>>,
@@ -116,6 +119,17 @@ impl Divergence {
     /// Whether this node's state agreed with those of the voters at the last comparison.
     pub fn agreement(&self) -> Agreement {
         *lock(&self.status.agreement)
+    }
+
+    /// Whether this node knows a member with another history, and has no quorum for its own.
+    pub fn sees_two_histories(&self) -> bool {
+        let differs = |voter: &NodeId| lock(&self.status.other_histories).get(voter) == Some(&true);
+        self.consensus.other_history().is_some()
+            || (self.consensus.leader_in_contact().is_none() && self.consensus.voters().iter().any(differs))
+    }
+
+    pub(super) fn note_history(&self, voter: NodeId, is_another: bool) {
+        lock(&self.status.other_histories).insert(voter, is_another);
     }
 
     /// How long ago member `id` last applied an entry, if it lags and no longer catches up.

@@ -98,6 +98,7 @@ impl Maintenance {
         let duties = consensus.duties();
         duties.start("log-trimming", log_trimming::trim_log(consensus.clone()));
         duties.start("readmission", consensus.clone().regain_vote());
+        duties.start("other-history", consensus.clone().reunite());
         duties.start("member-list", member_list::watch(consensus.clone()));
         duties.start("removal-check", removed::watch(consensus.clone()));
         duties.start("related-clusters", kin::watch(consensus.clone()));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_protocol::proto::peer::{DigestAt, DigestsRequest, DigestsResponse};
 use strongroom_store::digest::{Digest, DigestValue, MILESTONES_MAX};
@@ -34,13 +35,23 @@ impl Divergence {
         let digests = self.consensus.storage().state_store.digests_about(about).into_iter();
         let digests = digests
             .map(|digest| DigestAt { index: digest.index, value: digest.value.to_bytes().to_vec().into() });
+        let applied = self.consensus.applied_position();
         DigestsResponse {
             digests: digests.collect(),
+            applied_term: applied.term,
+            applied_index: applied.index,
+            has_other_history: self.is_contradicted_by(request.applied_term, request.applied_index),
             quarantined: self.consensus.quarantine().is_some(),
             now_ms: Some(self.consensus.clock().now().0),
             disk_full: Some(self.usage.is_full()),
             ..DigestsResponse::default()
         }
+    }
+
+    /// Whether a node that has applied this entry has another history. Of two nodes, only the one that has applied more can
+    /// always tell, so both check.
+    fn is_contradicted_by(&self, term: u64, index: u64) -> bool {
+        index > 0 && self.consensus.is_contradicted_by([LogPosition { term, index }]).unwrap_or(false)
     }
 
     /// Asks every other voter for its digests, its time and whether its disk is full.
@@ -90,8 +101,9 @@ impl Divergence {
         let asks_readiness = self.consensus.clock().known_skew(began).is_too_much();
         let mut peer = self.consensus.member_client(id)?;
         let (asked, sent) = (self.consensus.clock().reading(), Instant::now());
-        let answer =
-            timeout(DIGESTS_TIMEOUT, peer.digests(DigestsRequest { about, asks_readiness })).await.ok()?;
+        let LogPosition { term: applied_term, index: applied_index } = self.consensus.applied_position();
+        let request = DigestsRequest { about, asks_readiness, applied_term, applied_index };
+        let answer = timeout(DIGESTS_TIMEOUT, peer.digests(request)).await.ok()?;
         let answer = answer
             .inspect_err(|status| {
                 tracing::debug!(
@@ -109,7 +121,11 @@ impl Divergence {
             let value = DigestValue::from_bytes(digest.value.as_ref().try_into().ok()?);
             Some(Digest { index: digest.index, value })
         });
-        let digests = (!answer.quarantined).then(|| digests_by_index(digests));
+        // Other entries give another state, which says nothing against this one.
+        let has_other_history =
+            answer.has_other_history || self.is_contradicted_by(answer.applied_term, answer.applied_index);
+        self.note_history(id, has_other_history);
+        let digests = (!answer.quarantined && !has_other_history).then(|| digests_by_index(digests));
         Some((id, VoterAnswer { digests, clock_offset, is_full, cannot_reveal: answer.cannot_reveal }))
     }
 }
@@ -119,7 +135,7 @@ pub(super) struct VoterComparison {
     own: DigestsByIndex,
     /// Whether this node is a voter.
     votes: bool,
-    /// The digests of the other voters that answered and are not quarantined.
+    /// The digests of the other voters that answered, are not quarantined, and have the history of this node.
     pub(super) others: BTreeMap<NodeId, DigestsByIndex>,
     /// How many voters there are, with or without an answer.
     pub(super) voters: usize,
@@ -135,7 +151,7 @@ pub(super) struct VoterComparison {
 
 /// The answer of one voter.
 struct VoterAnswer {
-    /// `None` if the voter is quarantined: its state does not count.
+    /// `None` if the voter is quarantined or has another history: its state does not count.
     digests: Option<DigestsByIndex>,
     /// `None` if the voter's release does not send its time.
     clock_offset: Option<i64>,

@@ -12,7 +12,7 @@ use crate::raft::types::{LogId, TypeConfig, Vote};
 #[derive(Serialize, Deserialize)]
 pub(in crate::raft) struct Candidacy {
     pub vote: Vote,
-    last_log_id: Option<LogId>,
+    pub last_log_id: Option<LogId>,
     /// The leader has asked the candidate to take over.
     is_transfer: bool,
 }

@@ -16,6 +16,7 @@ use strongroom_store::cut_off::CutOff;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::{FormatError, Payload, VERSION};
 use strongroom_store::log::{Log, LogOptions};
+use strongroom_store::other_history::OtherHistoryNote;
 use strongroom_store::policy::{SnapshotPolicy, space_for_snapshot};
 use strongroom_store::quarantine::{Quarantine, QuarantineNote};
 use strongroom_store::snapshot::Snapshots;
@@ -53,6 +54,8 @@ pub struct Storage {
     pub quarantine: QuarantineNote,
     /// Whether the log has lost entries that this node had acknowledged.
     pub doubt: RecoveringNote,
+    /// Whether a leader has another history than this node.
+    pub other_history: OtherHistoryNote,
     /// Where the keys of removed entries are kept.
     cut_off: CutOff,
     /// Whether a snapshot was written that openraft does not know of.
@@ -110,7 +113,7 @@ impl Storage {
     pub async fn open(data: &DataDir, options: StorageOptions) -> Result<Self, StoreError> {
         let paths = (data.log(), data.snapshots(), data.database());
         let (watermark_file, members) = (data.watermark_file(), data.members());
-        let notes = (data.quarantine(), data.recovering_note());
+        let notes = (data.quarantine(), data.recovering_note(), data.other_history());
         let cut_off = CutOff::of(data);
         let open = move || {
             let (log_dir, snapshots_dir, database_dir) = paths;
@@ -134,6 +137,7 @@ impl Storage {
                 policy,
                 quarantine,
                 doubt: recovering,
+                other_history: OtherHistoryNote::open(&notes.2)?,
                 cut_off,
                 has_unreported_snapshot: Arc::default(),
             })

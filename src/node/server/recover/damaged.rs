@@ -7,7 +7,7 @@ use strongroom_store::log::scan::ScannedLog;
 use strongroom_store::remains::Remains;
 use strongroom_store::staging::Staging;
 
-use super::{RecoverError, RecoveryOrder, RecoveryPlan, live_ms};
+use super::{RecoverError, RecoveryOrder, RecoveryPlan, objections};
 use crate::raft::NodeError;
 use crate::raft::network::peers::Peers;
 use crate::raft::recovery::{Allowed, Objection, Survivor, survey};
@@ -36,7 +36,7 @@ pub(super) async fn plan(
     let local = Survivor::of_remains(&remains, config.node_id)?;
     let peers = Peers::new(load_tls(config)?, std::sync::Arc::default());
     let survey = survey(config.node_id, local, false, &peers).await;
-    let mut objections = survey.objections(allowed, live_ms(config));
+    let mut objections = objections(&survey, remains.directory(), config, allowed)?;
     if remains.lacks_entries && remains.position.is_none() {
         // Without a state, the other objections say nothing.
         objections = vec![Objection::NoState];

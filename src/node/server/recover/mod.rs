@@ -11,7 +11,8 @@
 //!    effect once.
 //! 5. Stop, and remove the note. *Crash:* running the command again only removes the note.
 //!
-//! A node whose log or identity is damaged is repaired after step 1: see `damaged`.
+//! A node whose log or identity is damaged is repaired after step 1: see `damaged`. The state of a quarantined node is
+//! rebuilt before step 4.
 
 mod damaged;
 
@@ -26,14 +27,15 @@ use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, holds_data};
 use strongroom_store::recovery::RecoveryNote;
+use strongroom_store::replaced;
 use uuid::Uuid;
 
 pub use self::damaged::lacks_identity;
-use super::{Claimed, ServerError, claim};
+use super::{Claimed, ServerError, claim, storage_options};
 use crate::raft::consensus::LEADER_LOST_ELECTIONS;
 use crate::raft::network::peers::Peers;
 use crate::raft::recovery::{Allowed, Objection, Survey, ask, survey};
-use crate::raft::storage::Storage;
+use crate::raft::storage::{Storage, StorageOptions};
 use crate::raft::{Node, NodeError, StopReason};
 use crate::seal::{Keyring, OfflineIdentity};
 
@@ -193,7 +195,7 @@ async fn carry_out(
     match prepared.await {
         Ok(note) => {
             let RecoveryNote { previous, cluster, lost, .. } = note;
-            let remarks = run_alone(node, cluster, offline).await?;
+            let remarks = run_alone(node, config, cluster, offline).await?;
             Ok((RecoveredCluster { survivor: config.node_id, lost, previous, cluster, unread }, remarks))
         }
         Err(error) => {
@@ -231,10 +233,7 @@ async fn make_plan(
     config: &Config,
     allowed: &Allowed,
 ) -> Result<RecoveryPlan, ServerError> {
-    let mut local = node.storage.survivor(node.directory.storage()).await?;
-    if let Some(why) = node.directory.removal_mark().read()? {
-        local.unfit = Some(why);
-    }
+    let local = node.storage.survivor(node.directory.storage()).await?;
     if let Some(note) = begun(&node.directory, &node.storage)? {
         // The recovery continues: the other members no longer matter.
         let survey = Survey { node: config.node_id, running: false, local, asked: BTreeMap::new() };
@@ -242,8 +241,23 @@ async fn make_plan(
     }
     let peers = Peers::new(node.tls.clone(), std::sync::Arc::default());
     let survey = survey(config.node_id, local, false, &peers).await;
-    let objections = survey.objections(allowed, live_ms(config));
+    let objections = objections(&survey, &node.directory, config, allowed)?;
     Ok(RecoveryPlan { survey, objections, begun: None, unread: Vec::new() })
+}
+
+/// The objections to a recovery from the stopped node in `directory`.
+fn objections(
+    survey: &Survey,
+    directory: &DataDir,
+    config: &Config,
+    allowed: &Allowed,
+) -> Result<Vec<Objection>, StoreError> {
+    let mut objections = survey.objections(allowed, live_ms(config));
+    if let Some(why) = directory.removal_mark().read()? {
+        objections.retain(|objection| !matches!(objection, Objection::Unfit(_)));
+        objections.insert(0, Objection::Unfit(why));
+    }
+    Ok(objections)
 }
 
 /// Checks all that can be checked before anything is changed, then does steps 2 and 3.
@@ -293,14 +307,17 @@ async fn prepare(
 /// Runs the node without ports until the new cluster id is committed.
 async fn run_alone(
     node: StoppedNode,
+    config: &Config,
     cluster: ClusterId,
     offline: Option<&OfflineIdentity>,
 ) -> Result<Remarks, RecoverError> {
     let StoppedNode { tls, directory, key, options, storage } = node;
+    let storage = end_quarantine(storage, &directory, storage_options(config, &options.metrics)).await?;
     // This node's data now defines the cluster, so the old watermark is void and the node is no longer
     // recovering.
     storage.log.reset_watermark().await.map_err(StoreError::Log)?;
     storage.doubt.lift()?;
+    storage.other_history.lift()?;
     let data_dir = directory.path().to_owned();
     let node = Node::start(options, directory, storage, tls, key).await?;
     let recovered = async {
@@ -315,6 +332,27 @@ async fn run_alone(
     // The new cluster id is durable: the node may serve again.
     DataDir::open_or_create(&data_dir)?.remove_recovery_note()?;
     Ok(remarks)
+}
+
+/// Rebuilds the state of a quarantined node from its snapshot and its log, which a quarantine does not doubt.
+async fn end_quarantine(
+    storage: Storage,
+    directory: &DataDir,
+    options: StorageOptions,
+) -> Result<Storage, StoreError> {
+    if storage.quarantine.current().is_none() {
+        return Ok(storage);
+    }
+    let snapshot = storage.state_store.snapshots().newest().and_then(|file| file.position());
+    let can_rebuild = snapshot >= storage.log.state().map_err(StoreError::Log)?.purged;
+    storage.close().await?;
+    drop(storage);
+    if can_rebuild {
+        replaced::set_database_aside(directory)?;
+    }
+    let storage = Storage::open(directory, options).await?;
+    storage.quarantine.lift()?;
+    Ok(storage)
 }
 
 /// The note of a recovery that has already changed the log.

@@ -286,7 +286,8 @@ impl Consensus {
         let mut refusal = None;
         loop {
             let leader = *known.borrow_and_update();
-            if let Some(leader) = leader {
+            // The positions that the leader of another history answers with mean nothing in this replica.
+            if let Some(leader) = leader.filter(|_| !self.has_leader_of_other_history()) {
                 let attempt = tokio::select! {
                     attempt = ask(leader) => attempt?,
                     () = self.leader_replaced(leader) => Attempt::Unknown,

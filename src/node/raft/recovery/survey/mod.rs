@@ -1,5 +1,6 @@
 //! Judges from the surviving nodes whether, and on which node, a cluster can be recovered. Does no I/O.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -31,7 +32,8 @@ pub struct Survivor {
     pub quorum_age_ms: Option<u64>,
     /// Why its state cannot be used, if that is known: the node is quarantined or was removed.
     pub unfit: Option<String>,
-    /// Whether it may have lost entries that it acknowledged. Such a node does not count as a voter.
+    /// Whether it may have lost entries that it acknowledged, or knows a member with another history. Such a node does
+    /// not count as a voter.
     pub in_doubt: bool,
     /// The membership in its log.
     pub membership: KnownMembership,
@@ -153,7 +155,8 @@ pub enum Objection {
     },
     /// This node is running.
     Running,
-    /// This node's state is known to be wrong, or the node was removed. Contains the reason.
+    /// This node's state is known to be wrong and another survivor is as complete, or the node was removed. Contains the
+    /// reason.
     Unfit(String),
 }
 
@@ -179,15 +182,11 @@ impl Survey {
     }
 
     /// The survivor with the most complete log. As in an election, the term of the last entry counts first,
-    /// then its index. This node is preferred if it is equal.
+    /// then its index. Among equal ones, a node that is not quarantined is preferred, and then this node.
     pub fn most(&self) -> NodeId {
-        let mut most = (self.node, self.local.last);
-        for (id, survivor) in self.survivors() {
-            if survivor.last > most.1 {
-                most = (id, survivor.last);
-            }
-        }
-        most.0
+        let rank =
+            |(id, it): &(NodeId, &Survivor)| (it.last, it.unfit.is_none(), *id == self.node, Reverse(*id));
+        self.survivors().into_iter().max_by_key(rank).map_or(self.node, |(id, _)| id)
     }
 
     /// What may be lost if the new history starts on the survivor `of`.
@@ -216,7 +215,9 @@ impl Survey {
         if self.local.cluster.is_none() || !membership.members.contains_key(&self.node) {
             objections.push(Objection::NoMember);
         }
-        if let Some(why) = &self.local.unfit {
+        // The log of a quarantined node is intact, so it is better than nothing.
+        let is_better = |other: &&Survivor| other.unfit.is_none() && other.last >= self.local.last;
+        if let Some(why) = self.local.unfit.as_ref().filter(|_| survivors.values().any(is_better)) {
             objections.push(Objection::Unfit(why.clone()));
         }
         for (node, asked) in &self.asked {
@@ -235,7 +236,7 @@ impl Survey {
         }
         // Each survivor's own membership is checked, because a change may have reached only some of them.
         let reliable = reliable(&survivors);
-        let has_quorum = |survivor: &&&Survivor| is_quorum(&survivor.membership.voters, &reliable);
+        let has_quorum = |it: &&&Survivor| it.unfit.is_none() && is_quorum(&it.membership.voters, &reliable);
         if let Some(by) = survivors.values().find(has_quorum) {
             let voters = by.membership.all_voters();
             objections.push(Objection::Quorum(voters.intersection(&reliable).copied().collect()));

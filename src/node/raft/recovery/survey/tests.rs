@@ -134,10 +134,16 @@ fn a_node_that_runs_or_is_no_member_is_refused() {
 }
 
 #[test]
-fn a_node_with_a_wrong_state_is_refused() {
-    let mut survey = survey(1, 3, &[(1, (4, 90))]);
-    survey.local.unfit = Some("its state differs".to_owned());
-    assert_eq!(objections(&survey), [Objection::Unfit("its state differs".to_owned())]);
+fn a_node_with_a_wrong_state_is_refused_only_if_another_is_as_complete() {
+    let judged = |logs: &[(NodeId, (u64, u64))]| {
+        let mut survey = survey(1, 5, logs);
+        survey.local.unfit = Some("its state differs".to_owned());
+        (objections(&survey), survey.most())
+    };
+    let unfit = Objection::Unfit("its state differs".to_owned());
+    assert_eq!(judged(&[(1, (4, 90)), (2, (4, 90))]), (vec![unfit], 2));
+    assert_eq!(judged(&[(1, (4, 90)), (2, (4, 89))]), (vec![], 1));
+    assert_eq!(judged(&[(1, (4, 90))]), (vec![], 1));
 }
 
 #[test]
