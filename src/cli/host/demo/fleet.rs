@@ -25,6 +25,8 @@ use crate::cli::host::sample;
 pub(super) const MACHINES: usize = 240;
 /// The reports go back one week further than the chart of the portal.
 const WEEKS: u64 = 13;
+/// Few enough that an unoptimised build on a busy computer answers within the time of one attempt.
+const REPORTS_PER_CALL: usize = 30;
 const DOMAIN: &str = "corp.example";
 /// The portal suggests this id under its search field, so a search for it must find a key.
 const EXAMPLE_KEY_ID: &str = "655fc934-6a1a-4a86-819f-0d2f6f0a7d12";
@@ -84,8 +86,10 @@ pub(super) async fn import(importer: &Client) -> Result<(), Failure> {
     for weeks_ago in (0..=WEEKS).rev() {
         let reporting = all().filter(|one| one.trouble() != Some(Trouble::Silent) || weeks_ago > 5);
         let reports: Vec<_> = reporting.map(|one| one.report(weeks_ago * 7)).collect::<Result<_, _>>()?;
-        let outcomes = importer.put_compliance_many(&reports).await?;
-        refusals.extend(outcomes.into_iter().map(|outcome| outcome.error).filter(|error| !error.is_empty()));
+        for some in reports.chunks(REPORTS_PER_CALL) {
+            let errors = importer.put_compliance_many(some).await?.into_iter().map(|outcome| outcome.error);
+            refusals.extend(errors.filter(|error| !error.is_empty()));
+        }
     }
     expect(refusals.is_empty(), format_args!("the cluster accepts the sample fleet: {:?}", refusals.first()))
 }
