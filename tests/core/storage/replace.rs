@@ -3,14 +3,18 @@
 use std::fs;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
+use strongroom::raft::disk_loss::fork;
 use strongroom::raft::storage::StorageOptions;
 use strongroom::store::StoreError;
+use strongroom::store::directory::DataDir;
 use strongroom::store::format::Payload;
 use strongroom::store::quarantine::{Cause, Quarantine, Stage};
+use strongroom::store::replaced::{self, Replaced};
 use strongroom::store::snapshot::SnapshotFile;
+use strongroom::store::watermark::{RecoveringNote, Shortfall};
 
 use super::sample;
-use super::support::{Node, assert_same, crash_copy, small, undrained};
+use super::support::{Node, assert_same, copy_tree, crash_copy, small, undrained};
 
 fn manual() -> StorageOptions {
     StorageOptions { machine: undrained(), ..small() }
@@ -156,4 +160,40 @@ async fn the_log_of_a_quarantined_node_is_bounded() {
     let before = node.storage.held_log().unwrap().unwrap();
     replace(&node, file).await.unwrap();
     assert!(node.storage.held_log().unwrap().unwrap().bytes < before.bytes);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_gives_way_to_another_history_always_starts_with_one_of_the_two_states() {
+    let (own, peers) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (mut node, mut peer) =
+        (Node::begin(own.path(), manual()).await, Node::begin(peers.path(), manual()).await);
+    node.escrow(0, 5).await;
+    peer.escrow(100, 103).await;
+    let theirs = peer.storage.state_store.snapshot().await.unwrap();
+    node.storage.log.sync().await.unwrap();
+    let found = node.storage.log.watermark().unwrap();
+    let forked = Shortfall { promised: found, found, has_followed: true, is_forked: true };
+    // A crash after the snapshot has arrived, and after each later step.
+    for steps in 0..=3 {
+        let crashed = crash_copy(own.path());
+        let data = DataDir::open_or_create(crashed.path()).unwrap();
+        fs::create_dir(data.replacement()).unwrap();
+        copy_tree(theirs.path().parent().unwrap(), &data.replacement());
+        let note = RecoveringNote::open(&data.recovering_note()).unwrap();
+        if steps >= 1 {
+            note.set(forked).unwrap();
+        }
+        if steps >= 2 {
+            replaced::begin_anew(&data).unwrap();
+        }
+        if steps >= 3 {
+            note.set(Shortfall { is_forked: false, ..forked }).unwrap();
+        }
+        fork::set_aside(&data, &manual()).await.unwrap();
+        assert!(!data.replacement().exists());
+        assert_eq!(Replaced::all(&data).unwrap().is_empty(), steps == 0, "the old state is kept");
+        drop(data);
+        let started = Node::open(crashed.path(), manual()).await.unwrap();
+        assert_same(&started.storage, if steps == 0 { &node.expected } else { &peer.expected });
+    }
 }
