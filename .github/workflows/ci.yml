@@ -18,17 +18,21 @@ jobs:
     timeout-minutes: 90
     container:
       # Root on Debian, so the scripts install their own tools. Tests mount disks and make network namespaces.
-      image: rust:1.95-trixie
+      image: rust:1.100-trixie
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Install Node.js, clippy and rustfmt
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+          package-manager-cache: false
+      - name: Install clippy and rustfmt
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -q
-          apt-get install -qy --no-install-recommends nodejs npm bzip2
+          apt-get install -qy --no-install-recommends libatomic1 bzip2
           rustup component add clippy rustfmt
       # For PowerShell and actionlint, which Debian does not have. A missing tool fails the run.
       - uses: mamba-org/setup-micromamba@v2
@@ -40,7 +44,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 75
     # Root on Debian, so the script installs its own tools. Releases are built on the same image.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

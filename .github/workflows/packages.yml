@@ -26,7 +26,7 @@ jobs:
     runs-on: ${{ inputs.runner }}
     timeout-minutes: 150
     # A program that is linked on a newer Debian needs a newer glibc than 2.34.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

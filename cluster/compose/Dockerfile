@@ -1,6 +1,6 @@
 # The strongroom binary and nothing else that is not in a small Debian. Build from the root of the repository:
 #   docker build -f cluster/compose/Dockerfile -t strongroom .
-FROM rust:1.90-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends cmake g++ make
 WORKDIR /source
 COPY . .

@@ -39,19 +39,15 @@ impl DigestValue {
     /// The lanes, little endian, one after the other.
     pub fn to_bytes(self) -> [u8; 32] {
         let mut bytes = [0; 32];
-        for (chunk, lane) in bytes.chunks_exact_mut(8).zip(self.0) {
-            chunk.copy_from_slice(&lane.to_le_bytes());
+        for (chunk, lane) in bytes.as_chunks_mut().0.iter_mut().zip(self.0) {
+            *chunk = lane.to_le_bytes();
         }
         bytes
     }
 
     /// The value that [`DigestValue::to_bytes`] made `bytes` from.
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
-        let mut lanes = [0; 4];
-        for (lane, chunk) in lanes.iter_mut().zip(bytes.chunks_exact(8)) {
-            *lane = u64::from_le_bytes(chunk.try_into().expect("chunks of eight bytes"));
-        }
-        Self(lanes)
+        Self(std::array::from_fn(|lane| u64::from_le_bytes(bytes.as_chunks().0[lane])))
     }
 }
 
@@ -74,8 +70,8 @@ pub struct Digest {
 /// same input.
 fn row_hash(key: &[u8], value: &[u8]) -> [u64; 4] {
     // In one call: to set up a context takes longer than to copy and hash a row.
-    let mut row = SmallVec::<[u8; 1_024]>::new();
-    [&(key.len() as u64).to_le_bytes(), key, value].iter().for_each(|part| row.extend_from_slice(part));
+    let mut row = SmallVec::<u8, 1_024>::new();
+    [&(key.len() as u64).to_le_bytes(), key, value].iter().for_each(|part| row.extend_from_slice_copy(part));
     let hash = digest(&SHA256, &row);
     DigestValue::from_bytes(hash.as_ref().try_into().expect("SHA-256 has 32 bytes")).0
 }

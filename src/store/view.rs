@@ -127,7 +127,7 @@ impl PrefixRange {
 
     fn in_table(table: Table, prefix: &[u8], after: Option<&[u8]>) -> Self {
         let first = short_key(table, prefix);
-        let mut end = ShortKey::from_slice(&first);
+        let mut end = first.clone();
         // `end` is the first key behind all that begin with `first`. It exists: table numbers are below 255.
         while end.last() == Some(&u8::MAX) {
             end.pop();
@@ -138,7 +138,7 @@ impl PrefixRange {
         let lower = match after.map(|after| short_key(table, after)) {
             Some(after) if after >= end => Bound::Included(end.clone()),
             Some(after) if after >= first => Bound::Excluded(after),
-            _ => Bound::Included(ShortKey::from_slice(&first)),
+            _ => Bound::Included(first.clone()),
         };
         Self { prefix: first, lower, end }
     }
@@ -151,8 +151,8 @@ pub(super) fn row_key<R: Row>(key: &[u8]) -> Vec<u8> {
 
 /// The [`row_key`], without an allocation.
 fn short_key(table: Table, key: &[u8]) -> ShortKey {
-    let mut whole = ShortKey::from_slice(&[table as u8]);
-    whole.extend_from_slice(key);
+    let mut whole = ShortKey::from(&[table as u8]);
+    whole.extend_from_slice_copy(key);
     whole
 }
 
@@ -237,7 +237,7 @@ impl Transaction {
             return Ok(value.clone());
         }
         let value = self.view.value(key)?;
-        self.read.borrow_mut().insert(ShortKey::from_slice(key), value.clone());
+        self.read.borrow_mut().insert(ShortKey::from(key), value.clone());
         Ok(value)
     }
 
@@ -321,7 +321,7 @@ impl State for Transaction {
             R::TABLE
         );
         let (key, value) = self.encode(row);
-        let new = ShortKey::from_slice(&key);
+        let new = ShortKey::from(&key[..]);
         // A row that an earlier command of this entry removed may have existed before the entry.
         if self.change(key, Some(value)) {
             self.read.get_mut().insert(new, None);

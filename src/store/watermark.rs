@@ -217,8 +217,8 @@ impl WatermarkFile {
 
 fn encode(fields: [u64; FIELDS]) -> [u8; SLOT_BYTES] {
     let mut slot = [0; SLOT_BYTES];
-    for (part, field) in slot.chunks_exact_mut(8).zip(fields) {
-        part.copy_from_slice(&field.to_le_bytes());
+    for (part, field) in slot.as_chunks_mut().0.iter_mut().zip(fields) {
+        *part = field.to_le_bytes();
     }
     let sum = digest(&SHA256, &slot[..FIELDS * 8]);
     slot[FIELDS * 8..].copy_from_slice(&sum.as_ref()[..SUM_BYTES]);
@@ -242,8 +242,8 @@ fn read(file: &File, offset: u64, identity: u64) -> io::Result<Option<Slot>> {
         Err(error) => return Err(error),
     }
     let mut fields = [0; FIELDS];
-    for (field, part) in fields.iter_mut().zip(slot.chunks_exact(8)) {
-        *field = u64::from_le_bytes(part.try_into().expect("eight bytes"));
+    for (field, part) in fields.iter_mut().zip(slot.as_chunks().0) {
+        *field = u64::from_le_bytes(*part);
     }
     let [turn, term, index, written_to] = fields;
     let is_sound = slot == encode(fields) && written_to == identity;

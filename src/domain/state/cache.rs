@@ -23,7 +23,7 @@ const USUAL_ENTRIES: usize = 28;
 /// A decoded row of any type.
 type Kept = Arc<dyn Any + Send + Sync>;
 /// A key or a prefix within a table, and the number of that table.
-type Key = SmallVec<[u8; 40]>;
+type Key = SmallVec<u8, 40>;
 
 /// How a type of row gets into the cache and out again. [`Row`] cannot demand `Clone` for that, because it is released.
 pub struct Caching<R> {
@@ -111,7 +111,7 @@ impl Entries {
 }
 
 fn key_of(table: u8, key: &[u8]) -> Key {
-    let mut whole = Key::from_slice(key);
+    let mut whole = Key::from(key);
     whole.push(table);
     whole
 }

@@ -28,7 +28,7 @@ use super::table::{FileHabits, RowReader, RowValues};
 use super::{DeviceNotes, FormatRows, ImportDefaults, ImportError, ImportRow, Reopen};
 
 /// Possible separators. The header decides, unless a line before it says which one it is.
-const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
+const DELIMITERS: [u8; 3] = *b",;\t";
 /// The separator of `psql` and `mysql`. It counts only in a header without any other.
 const BAR: u8 = b'|';
 /// Begins the line that PowerShell writes before the header.

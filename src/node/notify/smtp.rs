@@ -153,9 +153,12 @@ mod tests {
         let (paths, _) = ca.profile(request);
         let (certificate, key) =
             (CertificateDer::from_pem_file(&paths.cert), PrivateKeyDer::from_pem_file(&paths.key));
-        let config = ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate.unwrap()], key.unwrap());
+        let config =
+            ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_no_client_auth()
+                .with_single_cert(vec![certificate.unwrap()], key.unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = ("localhost".to_owned(), listener.local_addr().unwrap().port());
         (listener, address, Arc::new(config.unwrap()).into(), https_connector(Some(&paths.ca)).unwrap())

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use aws_lc_rs::encoding::{AsDer as _, PublicKeyX509Der};
 use aws_lc_rs::rsa::{Pkcs1PrivateDecryptingKey, PrivateDecryptingKey};
-use cbc::cipher::{Block, BlockCipher, BlockDecryptMut, KeyInit, KeyIvInit as _};
+use cbc::cipher::{Block, BlockCipherDecrypt, BlockModeDecrypt as _, KeyInit, KeyIvInit as _};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use strongroom_domain::values::ids::{Invalid, KeyId, RequestId};
@@ -223,15 +223,9 @@ fn is_padded_key(content: &[u8; CONTENT_BYTES]) -> bool {
     })
 }
 
-fn decrypt<C: BlockCipher + BlockDecryptMut + KeyInit>(
-    key: &[u8],
-    iv: &[u8],
-    content: &mut [u8],
-) -> Option<()> {
+fn decrypt<C: BlockCipherDecrypt + KeyInit>(key: &[u8], iv: &[u8], content: &mut [u8]) -> Option<()> {
     let mut cipher = cbc::Decryptor::<C>::new_from_slices(key, iv).ok()?;
-    for block in content.chunks_exact_mut(C::block_size()) {
-        cipher.decrypt_block_mut(<&mut Block<C>>::from(block));
-    }
+    cipher.decrypt_blocks(Block::<C>::slice_as_chunks_mut(content).0);
     Some(())
 }
 

@@ -45,7 +45,7 @@ const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
 
 /// A key that needs no allocation if it is of the usual length.
-pub(super) type ShortKey = SmallVec<[u8; 64]>;
+pub(super) type ShortKey = SmallVec<u8, 64>;
 
 /// One sled database. Clones share it.
 #[derive(Clone)]
@@ -159,7 +159,7 @@ impl Database {
 
     /// As [`Database::range`].
     pub fn between(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> DatabaseRows {
-        let (lower, upper) = (Some(lower.map(ShortKey::from_slice)), upper.map(ShortKey::from_slice));
+        let (lower, upper) = (Some(lower.map(ShortKey::from)), upper.map(ShortKey::from));
         DatabaseRows { database: self.clone(), lower, upper, block: None }
     }
 
@@ -278,7 +278,7 @@ impl DatabaseRows {
             let Some((bound, block)) = self.database.block(lower)? else { return Ok(None) };
             let is_last =
                 matches!(upper, Bound::Included(upper) | Bound::Excluded(upper) if bound[..] >= *upper);
-            self.lower = (!is_last).then(|| Bound::Excluded(ShortKey::from_slice(&bound)));
+            self.lower = (!is_last).then(|| Bound::Excluded(ShortKey::from(&bound[..])));
             let offset = block.seek(lower);
             self.block = Some((block, offset));
         }

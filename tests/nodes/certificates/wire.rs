@@ -89,11 +89,14 @@ async fn the_peer_port_refuses_callers_with_bad_certificates() {
     let address = test.cluster.layout().node(1).expect("a node").peer_address();
     for Bad { what, issued, logged, told } in callers {
         let (chain, key) = chain_and_key(&issued);
-        let config = rustls::ClientConfig::builder()
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(BelievesAnybody))
-            .with_client_auth_cert(chain, key)
-            .expect("a configuration");
+        let config =
+            rustls::ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(BelievesAnybody))
+                .with_client_auth_cert(chain, key)
+                .expect("a configuration");
         let tcp = TcpStream::connect(&address).await.expect("the port is open");
         let name = ServerName::try_from("localhost").expect("a name");
         // The refusal comes with the first read at the latest.
@@ -136,10 +139,13 @@ async fn a_node_refuses_a_peer_that_answers_with_a_bad_certificate() {
     let listener = TcpListener::bind(&address).await.expect("node 3 is gone");
     for Bad { what, issued, logged, told } in servers {
         let (chain, key) = chain_and_key(&issued);
-        let mut config = rustls::ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(chain, key)
-            .expect("a configuration");
+        let mut config =
+            rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_no_client_auth()
+                .with_single_cert(chain, key)
+                .expect("a configuration");
         config.alpn_protocols = vec![b"h2".to_vec()];
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let deadline = Instant::now() + SOON;

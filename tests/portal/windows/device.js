@@ -61,7 +61,7 @@ export class Device {
    * @param {string} command */
   async run(command, faults = {}) {
     shell?.stdin.write(`${JSON.stringify({ ...this, ...faults, command })}\n`);
-    const { volumes, ...result } = JSON.parse((await answers?.next())?.value);
+    const { volumes, ...result } = JSON.parse((await answers?.next())?.value ?? "");
     this.volumes = volumes;
     const folder = `${this.dir}/Strongroom`;
     const files = fs.existsSync(folder)

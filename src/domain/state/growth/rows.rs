@@ -140,9 +140,9 @@ impl<A: AddedRow> Row for Hosted<A> {
     }
 }
 
-fn hosted_key(table: u8, key: &[u8]) -> SmallVec<[u8; 64]> {
-    let mut whole = SmallVec::from_slice(&[table]);
-    whole.extend_from_slice(key);
+fn hosted_key(table: u8, key: &[u8]) -> SmallVec<u8, 64> {
+    let mut whole = SmallVec::from([table]);
+    whole.extend_from_slice_copy(key);
     whole
 }
 

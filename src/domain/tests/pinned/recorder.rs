@@ -58,7 +58,7 @@ pub fn unrecorded(work: impl FnOnce()) {
 
 /// The logs of a released level. They are not compiled in, so that a new file needs no new build.
 pub(super) fn pinned(level: FeatureLevel) -> Vec<Log> {
-    decode(&lz4_flex::decompress_size_prepended(&fs::read(file_of(level)).unwrap()).unwrap())
+    decode(&lz4_flex::block::decompress_size_prepended(&fs::read(file_of(level)).unwrap()).unwrap())
 }
 
 fn file_of(level: FeatureLevel) -> PathBuf {
@@ -84,7 +84,7 @@ fn pin_the_recorded_commands() {
     // A file is never made again, so an incomplete one must not be written.
     replay(FeatureLevel::SUPPORTED, &logs);
     let mut file = File::create_new(file_of(FeatureLevel::SUPPORTED)).unwrap();
-    file.write_all(&lz4_flex::compress_prepend_size(&encode(&logs))).unwrap();
+    file.write_all(&lz4_flex::block::compress_prepend_size(&encode(&logs))).unwrap();
 }
 
 fn read(line: &str) -> Recorded {

@@ -53,10 +53,15 @@ const PLACEHOLDERS: [&str; 28] = [
 
 string_id!(
     /// The stable id of a device. It is also the name in its agent's certificate.
-    MachineId, "machine", |text| {
+    MachineId,
+    "machine",
+    |text| {
         let is_usual = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         let well_formed = (1..=MACHINE_ID_MAX_BYTES).contains(&text.len())
-            && (is_usual || text.chars().all(|letter| letter.is_alphanumeric() || COMPUTER_NAME_SYMBOLS.contains(letter)))
+            && (is_usual
+                || text
+                    .chars()
+                    .all(|letter| letter.is_alphanumeric() || COMPUTER_NAME_SYMBOLS.contains(letter)))
             && !text.bytes().all(|letter| letter == b'.');
         if well_formed {
             return Ok(());
@@ -143,7 +148,9 @@ impl MachineId {
 
 string_id!(
     /// A volume of a machine: `C:`, `/dev/nvme0n1p2`, a volume GUID path.
-    VolumeId, "volume", |text| {
+    VolumeId,
+    "volume",
+    |text| {
         let well_formed =
             (1..=VOLUME_ID_MAX_BYTES).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic());
         if well_formed {

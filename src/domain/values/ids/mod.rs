@@ -189,9 +189,13 @@ fn check_name(text: &str, max: usize) -> Result<(), String> {
 
 string_id!(
     /// The name of a cluster: the trust domain of its identities (SPIFFE-ID §2.1, lower case).
-    ClusterName, "cluster", |text| {
+    ClusterName,
+    "cluster",
+    |text| {
         let well_formed = (1..=NAME_MAX_BYTES).contains(&text.len())
-            && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'.' | b'-' | b'_'));
+            && text
+                .bytes()
+                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'.' | b'-' | b'_'));
         if well_formed {
             return Ok(());
         }

@@ -30,6 +30,14 @@ fn each_member_and_the_offline_identity_alone_open_the_keyring_and_what_it_seale
     }
 }
 
+/// Plugins ignore a stanza that they do not know, so with another one the token would open no new backup.
+#[test]
+fn a_keyring_is_sealed_to_a_hardware_token_in_the_form_that_its_plugin_knows() {
+    let token = "age1tag1qd43050juykyy3lchnnw2caygre8wqmasyk7kvaq7jsnj3wcnrpfvt5hxye".to_owned();
+    let age_file = Keyring::generate().unwrap().seal_to(&[NodeKey::generate().recipient(), token]).unwrap();
+    assert!(String::from_utf8_lossy(&age_file).contains("\n-> p256tag "));
+}
+
 #[test]
 fn a_removed_member_does_not_open_the_keyring_that_was_sealed_without_it() {
     let (keyring, _, [kept, removed, offline]) = sealed_to_three();
