@@ -90,7 +90,9 @@ pub struct TestCluster {
 pub fn program() -> PathBuf {
     std::env::var_os("STRONGROOM_PROGRAM").map(PathBuf::from).unwrap_or_else(|| {
         let test = std::env::current_exe().expect("the path of the test");
-        test.parent().expect("the folder `deps`").with_file_name("strongroom")
+        let build =
+            test.ancestors().find(|folder| folder.ends_with("build")).expect("Cargo's folder `build`");
+        build.with_file_name("strongroom")
     })
 }
 
