@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::{ArgGroup, Args};
 use strongroom_domain::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
 use strongroom_domain::reports::search::summary::NoKey;
-use strongroom_domain::reports::search::term::Term;
+use strongroom_domain::reports::search::term::{Shape, Term};
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, VolumeId};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::latest as proto;
@@ -20,6 +20,9 @@ const LIMIT_MAX: i64 = 1_000;
 
 /// Added if no key id begins with the given digits: the caller may have another part of the id.
 const NO_SUCH_ID: &str = "no key ID starts with this: check the first 8 characters on the recovery screen";
+
+/// Added if a short text finds nothing, because a computer may have it further on in its name.
+const TOO_SHORT: &str = "no name starts with this: to search inside names, give at least 3 letters or digits";
 
 /// Added to the answer of a node without a leader.
 pub(super) const INCOMPLETE: &str = "the cluster has no quorum, so this result may be incomplete:\n\
@@ -59,7 +62,8 @@ impl FindCommand {
                 limit: self.limit,
             };
             let found = global.client()?.search(&request).await?;
-            return printer.result(&found, || text_of_search(&found));
+            let shape = request.text.parse::<Term>()?.shape();
+            return printer.result(&found, || text_of_search(&found, shape));
         }
         let by_id = self.key_id.is_some();
         let client = global.client()?;
@@ -89,8 +93,9 @@ fn word(text: &str) -> Result<String, Invalid> {
     text.parse::<Term>().map(|_| text.to_owned())
 }
 
-fn text_of_search(found: &proto::SearchResponse) -> String {
+fn text_of_search(found: &proto::SearchResponse, shape: Shape) -> String {
     let notes = [
+        (found.machines.is_empty() && shape == Shape::ShortName, TOO_SHORT),
         (found.incomplete, INCOMPLETE),
         (found.indexing, "this node is still indexing: only key IDs and full names are found reliably"),
         (found.truncated, "there may be more results: narrow the search or raise --limit"),

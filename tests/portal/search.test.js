@@ -79,6 +79,8 @@ test("a wrong character is a suggestion, and the advice fits what was typed", as
   assert.doesNotMatch(await page.innerText("main"), /read the ID again|LON-LT/);
   await inspect(page, "search-none");
   await search(page, "lo");
+  await says(page, "LON-LT");
+  await search(page, "lt");
   await says(page, "at least 3 letters");
   await page.goto(`/?q=${"x".repeat(300)}`);
   await says(page, "at most 256 characters");

@@ -166,12 +166,11 @@ impl KeptCensus {
 
     /// The row keys of the machines that match `needle`, in their order. The scan goes only as far as it is asked to.
     pub(crate) fn candidates(&self, needle: &Needle) -> impl Iterator<Item = Vec<u8>> + use<'_> {
-        let text = if needle.is_whole { format!(" {} ", needle.text) } else { needle.text.clone() };
         let kind = if needle.field == Field::Names { TextKind::Names } else { TextKind::Users };
         let whole =
             needle.is_whole.then(|| whole_name_bits(kind, needle.text.as_bytes())).into_iter().flatten();
         let wanted: Vec<_> = whole.chain(substring_bits(kind, needle.text.as_bytes())).collect();
-        let finder = Finder::new(&text).into_owned();
+        let finder = Finder::new(&needle.between_spaces()).into_owned();
         let segments = self.segments.iter().filter(move |segment| segment.bloom.has_all(&wanted));
         segments.flat_map(move |segment| segment.matching(kind, &finder))
     }

@@ -12,7 +12,8 @@ use crate::values::typed::{composed, hex_digit, is_separator, letters, lower};
 
 /// Longest text, in characters.
 pub const TERM_MAX_CHARS: usize = 256;
-/// Shortest part of a name, in bytes: three Latin letters, or one Japanese character.
+/// Shortest part that is found inside a name, in bytes: three Latin letters, or one Japanese character. A shorter one would
+/// be in most names, so it finds only the machines whose names begin with it.
 pub const PART_MIN_BYTES: usize = 3;
 /// Digits of a whole key id.
 const KEY_ID_DIGITS: usize = 32;
@@ -35,7 +36,7 @@ pub enum Shape {
     KeyId,
     /// The beginning of a key id, with too few digits.
     ShortKeyId,
-    /// Too short for a part of a name.
+    /// So short that it finds only the beginning of a name.
     ShortName,
     /// A name of a machine or a user, or a serial number.
     Name,
@@ -153,9 +154,10 @@ impl Term {
         for is_whole in [true, false] {
             for (field, text) in &texts {
                 for text in [fold(text), fold(&without_umlauts(text))] {
-                    let is_long_enough = text.len() >= if is_whole { 1 } else { PART_MIN_BYTES };
                     let needle = Needle { field: *field, text, is_whole };
-                    if is_long_enough && !needles.contains(&needle) {
+                    let is_usable =
+                        !needle.text.is_empty() && (*field == Field::Names || !needle.is_prefix());
+                    if is_usable && !needles.contains(&needle) {
                         needles.push(needle);
                     }
                 }
@@ -177,8 +179,20 @@ impl Term {
 impl Needle {
     /// Whether `name` matches.
     pub fn matches(&self, name: &str) -> bool {
-        let name = fold(name);
-        if self.is_whole { name == self.text } else { name.contains(&self.text) }
+        format!(" {} ", fold(name)).contains(&self.between_spaces())
+    }
+
+    /// What to look for among folded names that each have a space before and after them.
+    pub(crate) fn between_spaces(&self) -> String {
+        match &self.text {
+            text if self.is_whole => format!(" {text} "),
+            text if self.is_prefix() => format!(" {text}"),
+            text => text.clone(),
+        }
+    }
+
+    fn is_prefix(&self) -> bool {
+        !self.is_whole && self.text.len() < PART_MIN_BYTES
     }
 }
 

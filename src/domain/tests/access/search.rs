@@ -91,6 +91,20 @@ fn whatever_a_caller_says_finds_the_computer() {
 }
 
 #[test]
+fn a_computer_is_found_by_the_beginning_of_its_name_however_short() {
+    let mut fleet = office();
+    fleet.escrow_as("PC-0001", 3, 3, BEN);
+    fleet.escrow_as("PC-0002", 4, 4, BEN);
+    fleet.escrow_as("OLD-PC", 5, 5, BEN);
+    for by in [advanced(), identity(Role::Helpdesk, "desk")] {
+        for text in ["P", "pc", "PC-", "PC-0"] {
+            assert_eq!(ids(&fleet.search_as(&by, text).machines), ["PC-0001", "PC-0002"], "{text}");
+        }
+    }
+    assert_eq!(fleet.only_match("ce").found_as, "CEO-MacBook");
+}
+
+#[test]
 fn one_wrong_character_of_a_key_id_is_a_suggestion_and_no_match() {
     let fleet = office();
     for text in ["655FC984", "655FC943", "655FC93X"] {
