@@ -29,7 +29,7 @@ pub(in crate::cli) fn read(path: &Path, purpose: Purpose) -> Result<ComputerList
         )));
     }
     // Excel's plain CSV is in a code page, but only the other cells have letters that this changes.
-    let list = ComputerList::read(&String::from_utf8_lossy(&bytes), purpose)
+    let list = ComputerList::read(&String::from_utf8_lossy_owned(bytes), purpose)
         .map_err(|fault| invalid(fault.to_string()))?;
     match (list.computers.first(), list.skipped.first()) {
         (Some(_), _) => Ok(list),

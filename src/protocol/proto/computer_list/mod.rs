@@ -17,6 +17,10 @@ use strongroom_domain::values::typed::lower;
 
 pub use self::table::{NAME_COLUMNS, SERIAL_COLUMNS};
 
+/// Longest row of a table or entry of JSON, in MiB: room for the names of a whole list on one line. Only one row is taken apart
+/// at a time, so this limit bounds the memory.
+const ROW_MAX_MIB: usize = 2;
+
 /// What a list is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
@@ -95,7 +99,7 @@ impl ComputerList {
         if json::is_json(text) {
             json::read(text, purpose.column(), &mut add)?;
         } else {
-            table::read(&text.replace("\r\n", "\n").replace('\r', "\n"), purpose, &mut add)?;
+            table::read(text, purpose, &mut add)?;
         }
         Ok(list)
     }
@@ -166,7 +170,7 @@ fn user(cell: &str) -> Result<UserName, String> {
                 .to_owned(),
         );
     }
-    if cell.contains([';', '\n']) || cell.matches('@').count() > 1 {
+    if cell.contains([';', '\n', '\r']) || cell.matches('@').count() > 1 {
         return Err(
             "the row has more than one user. Use a separate row for each user of the computer".to_owned()
         );
@@ -177,6 +181,14 @@ fn user(cell: &str) -> Result<UserName, String> {
 impl Place {
     fn fault(self, why: impl Into<String>) -> Fault {
         Fault { place: self, why: why.into() }
+    }
+
+    fn check_length(self, row: &str) -> Result<(), Fault> {
+        if row.len() <= ROW_MAX_MIB << 20 {
+            return Ok(());
+        }
+        Err(self
+            .fault(format!("the row is longer than {ROW_MAX_MIB} MiB. Put one computer name on each line")))
     }
 }
 

@@ -26,9 +26,12 @@ const DOMAIN_COLUMNS: &[&str] = &["domain", "domainname", "machinedomain"];
 /// How a saved report of Configuration Manager ends the title of the column: `Details_Table0_Netbios_Name0`.
 const REPORT_COLUMN_END: &str = "netbiosname0";
 
+const LINE_ENDS: [char; 2] = ['\n', '\r'];
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 /// Most rows above the header: the title and the totals of a report.
 const TITLE_ROWS_MAX: usize = 10;
+/// Most cells of a header: as many as a spreadsheet has columns.
+const COLUMNS_MAX: usize = 16_384;
 /// Most lines of a row with a quoted cell. Beyond that, its quotation mark is taken for a typing error.
 const ROW_LINES_MAX: usize = 100;
 
@@ -52,7 +55,7 @@ struct Header<'a> {
     target: Option<usize>,
 }
 
-/// Passes each row to `add`. Lines end with a line feed.
+/// Passes each row to `add`.
 pub(super) fn read(
     text: &str,
     purpose: Purpose,
@@ -73,7 +76,7 @@ fn read_without_header(
     add: &mut dyn FnMut(Row) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     for row in rows(text) {
-        let (place, cells) = (Place::Line(row.line), cells(row.text, &SEPARATORS));
+        let (place, cells) = (Place::Line(row.line), row.cells(&SEPARATORS)?);
         let count = cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
         let has_user =
             count == 2 && user(cells[1]).is_ok() && !(purpose == Purpose::Reveal && cells[0].contains('\\'));
@@ -100,14 +103,15 @@ impl<'a> Header<'a> {
     /// also be a value.
     fn find(text: &'a str, column: Option<TargetColumn>) -> Option<Self> {
         let first = rows(text).next()?;
-        let first_width = cells(first.text, &SEPARATORS).iter().filter(|cell| !cell.is_empty()).count();
+        let first_width = first.cells(&SEPARATORS).ok()?.iter().filter(|cell| !cell.is_empty()).count();
         let mut headers = rows(text).take(TITLE_ROWS_MAX + 1).filter_map(|row| Self::of(row, column));
         headers.find(|own| own.row.line == first.line || own.row.follows_gap || own.width > first_width)
     }
 
     fn of(row: TextRow<'a>, column: Option<TargetColumn>) -> Option<Self> {
         let separator = row.text.trim_start().chars().find(|letter| SEPARATORS.contains(letter));
-        let titles = Vec::from_iter(cells(row.text, separator.as_slice()).into_iter().map(letters));
+        let cells = row.cells(separator.as_slice()).ok().filter(|cells| cells.len() <= COLUMNS_MAX)?;
+        let titles = Vec::from_iter(cells.into_iter().map(letters));
         let place = |known: &[&str], except: Option<usize>| {
             let is_at = |place: &usize, known: &str| titles[*place] == known && Some(*place) != except;
             known.iter().find_map(|known| (0..titles.len()).find(|place| is_at(place, known)))
@@ -133,7 +137,7 @@ impl<'a> Header<'a> {
     }
 
     fn read(&self, row: TextRow<'_>, column: Option<TargetColumn>) -> Row {
-        let (place, cells) = (Place::Line(row.line), cells(row.text, self.separator.as_slice()));
+        let (place, cells) = (Place::Line(row.line), row.cells(self.separator.as_slice())?);
         let cell = |at: Option<usize>| at.and_then(|at| cells.get(at).copied()).unwrap_or_default();
         let may_be_shifted = column.is_some() || self.name != Some(0);
         if may_be_shifted && cells.iter().skip(self.width).any(|cell| !cell.is_empty()) {
@@ -192,11 +196,12 @@ fn rows(text: &str) -> impl Iterator<Item = TextRow<'_>> {
     std::iter::from_fn(move || {
         let mut follows_gap = false;
         while !rest.is_empty() {
-            let (text, after) = rest.split_at(row_length(rest));
+            let (length, line_count) = row_extent(rest);
+            let (text, after) = rest.split_at(length);
             let line = next_line;
-            (rest, next_line) = (after, line + text.matches('\n').count() as u64);
+            (rest, next_line) = (after, line + line_count);
             if !is_decoration(text) {
-                return Some(TextRow { line, text: text.trim_end_matches('\n'), follows_gap });
+                return Some(TextRow { line, text: text.trim_end_matches(LINE_ENDS), follows_gap });
             }
             follows_gap = true;
         }
@@ -204,22 +209,32 @@ fn rows(text: &str) -> impl Iterator<Item = TextRow<'_>> {
     })
 }
 
-/// The bytes of the first row of `text`, with its line feed.
-fn row_length(text: &str) -> usize {
-    let (mut length, mut is_quoted) = (0, false);
-    let first = text.split_inclusive('\n').next().unwrap_or_default();
+/// The lines of `text`, each with its end: a line feed, a carriage return, or both.
+fn lines(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let line = text.split_inclusive(LINE_ENDS).next()?;
+        let has_both = line.ends_with('\r') && text[line.len()..].starts_with('\n');
+        let (line, rest) = text.split_at(line.len() + usize::from(has_both));
+        text = rest;
+        Some(line)
+    })
+}
+
+/// The bytes and the lines of the first row of `text`, with its end.
+fn row_extent(text: &str) -> (usize, u64) {
+    let first = lines(text).next().unwrap_or_default();
     // A quotation mark inside a cell, as in `14" laptop`, opens nothing.
-    let opens_cell = |(at, _): (usize, &str)| at == 0 || first[..at].ends_with(SEPARATORS);
-    for line in
-        text.split_inclusive('\n').take(ROW_LINES_MAX).filter(|_| first.match_indices('"').any(opens_cell))
-    {
-        length += line.len();
-        is_quoted ^= line.matches('"').count() % 2 == 1;
-        if !is_quoted {
-            return length;
+    if first.match_indices('"').any(|(at, _)| at == 0 || first[..at].ends_with(SEPARATORS)) {
+        let (mut length, mut is_quoted) = (0, false);
+        for (line, count) in lines(text).take(ROW_LINES_MAX).zip(1..) {
+            length += line.len();
+            is_quoted ^= line.matches('"').count() % 2 == 1;
+            if !is_quoted {
+                return (length, count);
+            }
         }
     }
-    first.len()
+    (first.len(), 1)
 }
 
 /// Whether a row is empty, a ruler, a comment, or a line such as `#TYPE`, `sep=;` or `(2 rows affected)`.
@@ -233,15 +248,18 @@ fn is_decoration(text: &str) -> bool {
         || counted.is_some_and(|(count, _)| count.parse::<u64>().is_ok())
 }
 
-/// The values of a row: at least one. No computer, user or device has a quotation mark in its name.
-fn cells<'a>(row: &'a str, separators: &[char]) -> Vec<&'a str> {
-    let (mut is_quoted, mut may_open) = (false, true);
-    let values = row.split(|letter: char| {
-        let ends_cell = separators.contains(&letter) && !is_quoted;
-        is_quoted ^= letter == '"' && (is_quoted || may_open);
-        // A second quotation mark after the closing one is a doubled one.
-        may_open = ends_cell || (may_open && " =\"".contains(letter)) || (may_open && is_quoted);
-        ends_cell
-    });
-    values.map(|value| value.trim().trim_start_matches("=\"").trim_matches('"').trim()).collect()
+impl<'a> TextRow<'a> {
+    /// The values of the row: at least one. No computer, user or device has a quotation mark in its name.
+    fn cells(self, separators: &[char]) -> Result<Vec<&'a str>, Fault> {
+        Place::Line(self.line).check_length(self.text)?;
+        let (mut is_quoted, mut may_open) = (false, true);
+        let values = self.text.split(|letter: char| {
+            let ends_cell = separators.contains(&letter) && !is_quoted;
+            is_quoted ^= letter == '"' && (is_quoted || may_open);
+            // A second quotation mark after the closing one is a doubled one.
+            may_open = ends_cell || (may_open && " =\"".contains(letter)) || (may_open && is_quoted);
+            ends_cell
+        });
+        Ok(values.map(|value| value.trim().trim_start_matches("=\"").trim_matches('"').trim()).collect())
+    }
 }
