@@ -10,11 +10,12 @@
 use strongroom_client::Deposit;
 use strongroom_domain::machines::reported::words::{Conversion, Protection};
 use strongroom_domain::order::Order as _;
-use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::ids::{KeyId, Timestamp};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
 
+use super::codes::CallError;
 use super::state::elapsed;
 use super::system::{Drive, volume_path};
 use super::work::{VolumeWork, WorkError};
@@ -95,10 +96,11 @@ impl<C: Cluster> VolumeWork<'_, C> {
         if self.receipts.iter().all(|receipt| replaces.contains(&receipt.key_id)) {
             self.add_password().await?;
         }
-        self.back_up()?;
+        let backed_up = self.back_up();
         let others = Vec::from_iter(self.entry().other_keys.iter().map(|other| other.key_id));
         let removes_others = matches!(self.round.order, Some(Order::RemoveOtherKeys(_)));
-        let mut older = Vec::from_iter(replaces.into_iter().filter(|id| self.has_receipt(*id)));
+        let may_go = |id: &KeyId| self.has_receipt(*id) && (backed_up.is_ok() || !self.waits_for_backup(*id));
+        let mut older = Vec::from_iter(replaces.into_iter().filter(may_go));
         // Remove the most recently revealed password last. Otherwise the round after a crash would begin a recovery for an
         // older one.
         older.order_by_key(|id| {
@@ -107,7 +109,22 @@ impl<C: Cluster> VolumeWork<'_, C> {
         for id in older.into_iter().chain(others.into_iter().filter(|_| removes_others)) {
             self.remove(id)?;
         }
-        self.confirm().await
+        self.confirm().await?;
+        Ok(backed_up?)
+    }
+
+    /// Whether an old password stays while a directory lacks the new one. A backup can fail for ever, so a revealed password
+    /// waits for at most `recovery_days`. A retired one may have been revealed long ago, and does not wait.
+    fn waits_for_backup(&self, id: KeyId) -> bool {
+        let (days, now) = (self.recovery_days(), self.round.windows.now());
+        // The time of the reveal is by the cluster's clock, which may be far ahead of this one.
+        let is_recovery_overdue =
+            self.stored().recovery.as_ref().is_some_and(|recovery| recovery.time_left_ms(days, now) == 0);
+        let is_overdue =
+            |seen_at: Timestamp| is_recovery_overdue || now.0 >= seen_at.0.saturating_add(days * DAY_MS);
+        let must_go =
+            |known: &KnownKey| known.id == id && (known.is_retired || known.seen_at.is_some_and(is_overdue));
+        !matches!(self.round.order, Some(Order::Rotate(_))) && !self.known.iter().any(must_go)
     }
 
     /// Confirms the key to the cluster, if it is the volume's only escrowed password. This waits for the first report,
@@ -237,14 +254,28 @@ impl<C: Cluster> VolumeWork<'_, C> {
         }
     }
 
-    fn back_up(&mut self) -> Result<(), WorkError> {
-        let (to, key) = (self.round.setup.backup, self.entry().key.as_ref().map(|key| key.id));
-        if let Some(id) =
-            key.filter(|_| to != DirectoryBackup::default() && self.stored_mut().backed_up != key)
-        {
-            self.volume.back_up(id, to)?;
-            self.stored_mut().backed_up = key;
+    /// Backs up the key to each directory that lacks it, whether or not the other one fails.
+    fn back_up(&mut self) -> Result<(), CallError> {
+        let (to, key, volume) =
+            (self.round.setup.backup, self.entry().key.as_ref().map(|key| key.id), self.volume);
+        let stored = self.stored_mut();
+        let Some(id) = key.filter(|_| to != DirectoryBackup::default() && stored.backed_up != key) else {
+            return Ok(());
+        };
+        let earlier = stored.partial_backup.take().filter(|(earlier, _)| *earlier == id);
+        let done = earlier.map(|(_, done)| done).unwrap_or_default();
+        let active_directory =
+            (to.active_directory && !done.active_directory).then(|| volume.back_up_to_active_directory(id));
+        let entra = (to.entra && !done.entra).then(|| volume.back_up_to_entra(id));
+        if let Some(error) = [active_directory, entra].into_iter().find_map(|result| result?.err()) {
+            let done = DirectoryBackup {
+                active_directory: active_directory.map_or(done.active_directory, |result| result.is_ok()),
+                entra: entra.map_or(done.entra, |result| result.is_ok()),
+            };
+            stored.partial_backup = Some((id, done));
+            return Err(error);
         }
+        stored.backed_up = key;
         Ok(())
     }
 

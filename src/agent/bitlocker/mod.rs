@@ -16,7 +16,8 @@
 //! Invariants:
 //! - The agent turns protection on, or removes a protector, only after this round has escrowed a password that stays.
 //! - Protection begins only with the TPM alone, with automatic unlocking that works, or with a secret that was typed here.
-//! - A revealed password stays until its user can do without it, for at most `recovery_days`.
+//! - A revealed password stays until its user can do without it and the directories have the new one, for at most
+//!   `recovery_days`.
 //! - No step decrypts, suspends, or leaves an encrypted volume with fewer ways to start.
 //! - Each round reads the volume again, so an interrupted change needs no repair.
 
@@ -40,6 +41,7 @@ mod work;
 
 use std::str::FromStr;
 
+use serde::{Deserialize, Serialize};
 use strongroom_domain::values::ids::Invalid;
 
 pub use self::policy::mbam_interval;
@@ -86,7 +88,7 @@ pub struct Setup {
     pub agent: Agent,
     /// Whether the agent changes volumes. The cluster's `may_change` overrides this.
     pub mode: Mode,
-    /// The directories that must have a new password before an old one is removed.
+    /// The directories that get a new password before an old one is removed.
     pub backup: DirectoryBackup,
 }
 
@@ -103,7 +105,7 @@ pub enum Mode {
 }
 
 /// The directories that get a copy of each recovery password.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectoryBackup {
     /// Active Directory.
     pub active_directory: bool,

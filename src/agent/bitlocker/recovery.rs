@@ -161,7 +161,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
         self.kind() != VolumeKind::Os || self.round.windows.tpm() == TpmState::Ready
     }
 
-    fn recovery_days(&self) -> u64 {
+    pub fn recovery_days(&self) -> u64 {
         self.round.setup.agent.settings.recovery_days
     }
 }

@@ -5,6 +5,7 @@ use strongroom_domain::latest::HardwareTest;
 use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
 use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
 
+use super::DirectoryBackup;
 use crate::{AgentState, Recovery};
 
 /// A BitLocker volume that the agent manages. Times are by the clock of the device.
@@ -64,6 +65,9 @@ pub struct BitLockerVolume {
     pub(super) packaged: Vec<KeyId>,
     /// The password that was last backed up to Active Directory or Entra.
     pub(super) backed_up: Option<KeyId>,
+    /// The password whose backup has failed, and the directories that have it nevertheless.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) partial_backup: Option<(KeyId, DirectoryBackup)>,
 }
 
 impl BitLockerVolume {
@@ -93,6 +97,7 @@ impl BitLockerVolume {
             replaces: Vec::new(),
             packaged: Vec::new(),
             backed_up: None,
+            partial_backup: None,
         }
     }
 }

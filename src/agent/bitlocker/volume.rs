@@ -8,7 +8,7 @@ use strongroom_domain::values::secret::Secret;
 use uuid::Uuid;
 
 use super::codes::{CallError, NOT_ACTIVATED};
-use super::{DirectoryBackup, Drive, Fault, Outputs, Value, Windows};
+use super::{Drive, Fault, Outputs, Value, Windows};
 
 /// The parameter that names a protector.
 const ID: &str = "VolumeKeyProtectorID";
@@ -231,14 +231,12 @@ impl Volume<'_> {
         self.call("EnableKeyProtectors", &[]).map(drop)
     }
 
-    pub fn back_up(self, id: KeyId, to: DirectoryBackup) -> Result<(), CallError> {
-        if to.active_directory {
-            self.call("BackupRecoveryInformationToActiveDirectory", &[id_parameter(id)])?;
-        }
-        if to.entra {
-            self.call("BackupRecoveryInformationToCloudDomain", &[id_parameter(id)])?;
-        }
-        Ok(())
+    pub fn back_up_to_active_directory(self, id: KeyId) -> Result<(), CallError> {
+        self.call("BackupRecoveryInformationToActiveDirectory", &[id_parameter(id)]).map(drop)
+    }
+
+    pub fn back_up_to_entra(self, id: KeyId) -> Result<(), CallError> {
+        self.call("BackupRecoveryInformationToCloudDomain", &[id_parameter(id)]).map(drop)
     }
 
     pub fn lock(self) -> Result<(), CallError> {
