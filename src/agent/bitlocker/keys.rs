@@ -171,6 +171,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
         }
         let id = self.volume.add_password().inspect_err(|_| self.stored_mut().is_getting_password = false)?;
         self.entry().next = Some(self.key(id, None));
+        self.stored_mut().unrevealed.push(id);
         self.refresh()?;
         self.escrow(id).await?.map_err(|refusal| NeedsPerson.because(refusal))?;
         (self.entry().must_rotate, self.stored_mut().is_getting_password) = (false, false);

@@ -6,6 +6,7 @@
 
 use strongroom_dialog::Topic;
 use strongroom_domain::machines::reported::words::{Conversion, Protection, Protector, TpmState, VolumeKind};
+use strongroom_domain::values::ids::{KeyId, Timestamp};
 
 use super::volume::{WITH_PIN, WITH_TPM};
 use super::work::{VolumeWork, WorkError};
@@ -49,16 +50,23 @@ impl<C: Cluster> VolumeWork<'_, C> {
         self.facts.protection == Protection::On && !self.user_can_unlock() && lacks_protector
     }
 
-    /// Starts or continues the recovery for the newest revealed password on the volume, and seals the TPM again.
+    /// Starts or continues the recovery for the newest revealed password, and seals the TPM again.
+    ///
+    /// Windows may replace a password as soon as it has been used. So a password that has left the volume counts too, in the
+    /// one round that learns of its reveal.
     pub fn track_recovery(&mut self) -> Result<(), WorkError> {
-        let seen = self.known_passwords().filter(|known| known.seen_at.is_some());
-        let last = seen.max_by_key(|known| known.escrowed_at);
-        let Some((key_id, seen_at)) = last.and_then(|known| Some((known.id, known.seen_at?))) else {
-            return Ok(());
-        };
+        let on_volume = self.facts.passwords();
+        let is_unrevealed =
+            |id: &KeyId| self.known.iter().all(|known| known.id != *id || known.seen_at.is_none());
+        let unrevealed = on_volume.iter().copied().filter(is_unrevealed).collect();
+        let mut gone = std::mem::replace(&mut self.stored_mut().unrevealed, unrevealed);
+        gone.retain(|id| !on_volume.contains(id));
+        let replaced = self.newest_revealed(&gone);
+        let Some((key_id, seen_at)) = self.newest_revealed(&on_volume).or(replaced) else { return Ok(()) };
         let (now, days, stored) = (self.round.windows.now(), self.recovery_days(), self.stored_mut());
         let previous = stored.recovery.take().filter(|recovery| recovery.key_id == key_id);
-        if previous.is_none() {
+        let is_new = previous.is_none() || replaced.is_some();
+        if is_new {
             stored.recovered_at = Some(now);
         }
         // The limit runs from now: the computer may have been off since the reveal.
@@ -74,14 +82,19 @@ impl<C: Cluster> VolumeWork<'_, C> {
                 .iter_mut()
                 .for_each(|recovery| (recovery.since, recovery.is_ending) = (since, true));
         }
-        self.reseal_tpm()
+        if is_new || self.stored().recovered_at.is_some() { self.reseal_tpm() } else { Ok(()) }
+    }
+
+    /// The newest of these passwords that was revealed, and when that was.
+    fn newest_revealed(&self, ids: &[KeyId]) -> Option<(KeyId, Timestamp)> {
+        let revealed = self.known.iter().filter(|known| known.seen_at.is_some() && ids.contains(&known.id));
+        revealed.max_by_key(|known| known.escrowed_at).and_then(|known| Some((known.id, known.seen_at?)))
     }
 
     /// After a new mainboard or a cleared TPM, the protector still exists but no longer opens the volume. Turning
     /// protection on seals it again, even if protection is on already.
     fn reseal_tpm(&mut self) -> Result<(), WorkError> {
-        let is_due = self.stored().recovered_at.is_some() && self.needs_seal() && self.is_tpm_usable();
-        if is_due && !self.receipts.is_empty() {
+        if self.needs_seal() && self.is_tpm_usable() && !self.receipts.is_empty() {
             self.volume.enable_protectors()?;
             if self.opens_by_itself() {
                 self.stored_mut().recovered_at = None;

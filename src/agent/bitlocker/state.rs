@@ -49,6 +49,9 @@ pub struct BitLockerVolume {
     /// user.
     #[serde(default)]
     pub(super) recovery: Option<Recovery>,
+    /// Its passwords that were not revealed when the agent last looked for a recovery.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) unrevealed: Vec<KeyId>,
     /// The start of the grace period.
     pub(super) due_since: Option<Timestamp>,
     /// When its user last postponed, or Windows refused the answer.
@@ -89,6 +92,7 @@ impl BitLockerVolume {
             must_pass_test: false,
             recovered_at: None,
             recovery: None,
+            unrevealed: Vec::new(),
             due_since: None,
             postponed_at: None,
             unprotected_since: None,
