@@ -3,7 +3,7 @@
 use strongroom_dialog::{SecretRule, Topic, Typed};
 use strongroom_domain::latest::HardwareTest;
 use strongroom_domain::machines::reported::words::{
-    Conversion, DriveRule, Protection, Protector, TpmState, VolumeKind,
+    Conversion, DriveRule, MachineType, Protection, Protector, TpmState, VolumeKind,
 };
 use strongroom_domain::values::tally::{DAY_MS, HOUR_MS};
 
@@ -90,6 +90,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
             stored.unprotected_since = None;
             stored.restart_pending_since.take_if(|_| !is_testing);
         } else {
+            self.check_virtual_machine()?;
             self.check_may_encrypt()?;
             if let Some(why) = self.why_wait()? {
                 return self.finish_with_note(why);
@@ -103,6 +104,27 @@ impl<C: Cluster> VolumeWork<'_, C> {
             VolumeKind::Os => self.plan_system(wants_pin, is_done),
             VolumeKind::Fixed | VolumeKind::Removable => self.plan_data(),
         }
+    }
+
+    /// Only an order turns BitLocker on for a built-in drive of a virtual machine. Encryption defeats deduplication, can
+    /// fill thinly provisioned storage, and ties an image to one virtual TPM. A drive that is set up is kept protected.
+    fn check_virtual_machine(&self) -> Result<(), WorkError> {
+        use Conversion::{Encrypted, Encrypting, EncryptionPaused};
+        let is_set_up = matches!(self.facts.conversion, Encrypted | Encrypting | EncryptionPaused)
+            && (self.opens_by_itself() || self.has_secret() || self.stored().was_protected);
+        if is_set_up
+            || self.stored().is_ordered
+            || self.kind() == VolumeKind::Removable
+            || self.round.windows.facts().machine_type != MachineType::Virtual
+        {
+            return Ok(());
+        }
+        let why = format!(
+            "this computer is a virtual machine, so the agent turns BitLocker on only if an administrator \
+             asks for it. Run `strongroom agent encrypt {}` on the computer, or give it an exemption",
+            self.drive_name()
+        );
+        Err(NeedsPerson.because(why).into())
     }
 
     /// Refuses an encryption after which the computer might not start.

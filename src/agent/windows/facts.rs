@@ -66,7 +66,7 @@ pub fn other_encryption(number: impl Fn(&str, &str) -> Option<u32>) -> Option<&'
 /// The type of a computer, from `Win32_ComputerSystem`. `HypervisorPresent` would not do: it is true on every PC with
 /// virtualisation-based security.
 pub fn machine_type(make: &str, model: &str, system_type: Option<u32>) -> MachineType {
-    const VIRTUAL: [&str; 10] = [
+    const VIRTUAL: [&str; 13] = [
         "virtual",
         "vmware",
         "qemu",
@@ -77,6 +77,9 @@ pub fn machine_type(make: &str, model: &str, system_type: Option<u32>) -> Machin
         "google compute",
         "openstack",
         "nutanix ahv",
+        "ovirt",
+        "kubevirt",
+        "red hat",
     ];
     let names = format!("{make} {model}").to_lowercase();
     match system_type {
@@ -180,7 +183,11 @@ mod tests {
 
     #[test]
     fn a_virtual_machine_is_told_by_its_names() {
-        assert_eq!(machine_type("Microsoft Corporation", "Virtual Machine", Some(1)), MachineType::Virtual);
+        for (make, model) in
+            [("Microsoft Corporation", "Virtual Machine"), ("Xen", "HVM domU"), ("oVirt", "RHEL")]
+        {
+            assert_eq!(machine_type(make, model, Some(1)), MachineType::Virtual);
+        }
         assert_eq!(machine_type("Microsoft Corporation", "Surface Pro", Some(2)), MachineType::Portable);
     }
 
