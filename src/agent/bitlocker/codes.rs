@@ -7,6 +7,10 @@ pub(super) const NOT_ACTIVATED: u32 = 0x8031_0008;
 pub(super) const THIN_STORAGE: u32 = 0x8031_00A5;
 /// The result of a hardware test at which the user typed a wrong PIN.
 pub(super) const WRONG_PIN: u32 = 0x8031_0043;
+/// The codes with which Windows refuses a PIN on a tablet.
+const NO_KEYBOARD: [u32; 3] = [0x8031_00B5, 0x8031_00B6, 0x8031_00B7];
+/// The codes with which Windows refuses the TPM without a PIN.
+const PIN_REQUIRED: [u32; 2] = [0x8031_0061, 0x8031_0066];
 /// The codes with which Windows rejects a new PIN or password.
 const SECRET_REJECTED: [u32; 6] =
     [0x8031_0068, 0x8031_0080, 0x8031_0081, 0x8031_009A, 0x8031_00A4, 0x8031_00CC];
@@ -25,6 +29,14 @@ impl CallError {
 
     pub fn rejects_secret(self) -> bool {
         SECRET_REJECTED.contains(&self.code())
+    }
+
+    pub fn lacks_keyboard(self) -> bool {
+        NO_KEYBOARD.contains(&self.code())
+    }
+
+    pub fn requires_pin(self) -> bool {
+        PIN_REQUIRED.contains(&self.code())
     }
 }
 
@@ -112,7 +124,7 @@ pub(super) fn cause(code: u32) -> Option<&'static str> {
             "group policy does not allow a startup PIN. Allow it in \"Require additional authentication at \
              startup\""
         }
-        0x8031_0061 | 0x8031_0066 => {
+        _ if PIN_REQUIRED.contains(&code) => {
             "group policy does not allow the TPM without a PIN. Allow it in \"Require additional \
              authentication at startup\", or use a PIN"
         }
@@ -132,7 +144,7 @@ pub(super) fn cause(code: u32) -> Option<&'static str> {
             "the drive is thinly provisioned, so only its used space can be encrypted, but group policy \
              requires full encryption. Change the encryption type in BitLocker's group policy"
         }
-        0x8031_00B5 | 0x8031_00B6 => {
+        _ if NO_KEYBOARD.contains(&code) => {
             "no keyboard is available to enter a PIN at startup. Attach one, or enable the group policy \
              that allows preboot keyboard input on slates"
         }

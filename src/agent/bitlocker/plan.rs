@@ -174,17 +174,32 @@ impl<C: Cluster> VolumeWork<'_, C> {
         {
             return self.plan_beside_key_file();
         }
-        let needs_pin = wants_pin || (!user_can_unlock && !policies.allows_tpm());
+        let allows_tpm = policies.allows_tpm() || self.relies_on_pin_exception();
+        let needs_pin = wants_pin || (!user_can_unlock && !allows_tpm);
         // The TPM alone would bypass a PIN that somebody has set on purpose. So its user types it again, or a new one.
         let renews_pin = !user_can_unlock && self.facts.has(&[Protector::TpmPin]) && (needs_pin || !is_plain);
-        if renews_pin || (needs_pin && policies.allows_pin()) {
+        let asks_for_pin = renews_pin || (needs_pin && policies.allows_pin());
+        let is_pin_refused = self.stored().pin_refusal == Some(policies.allows_pin_on_slates());
+        if asks_for_pin && is_pin_refused {
+            if is_done {
+                return Err(self.no_keyboard("so the drive is encrypted without a PIN"));
+            } else if !user_can_unlock && !allows_tpm {
+                return Err(self.no_keyboard("and group policy does not allow the TPM alone"));
+            } else if renews_pin && !is_plain {
+                return Err(
+                    self.no_keyboard("and the drive already has a PIN, which the TPM alone would bypass")
+                );
+            } else if !self.may_begin() {
+                return Ok(None);
+            }
+        } else if asks_for_pin {
             match self.ask(Topic::ChoosePin, Some(policies.pin_rule())) {
                 Reply::Given(pin) => return Ok(Some(Unlock::Pin(pin))),
                 Reply::Awaited if self.may_wait() => return Ok(None),
                 _ if is_done => return Ok(None),
                 // The TPM alone is better than no protection, but would weaken a volume that has some.
                 _ if user_can_unlock
-                    || (!renews_pin && policies.allows_tpm() && self.facts.protection != Protection::On) => {}
+                    || (!renews_pin && allows_tpm && self.facts.protection != Protection::On) => {}
                 _ => {
                     return Err(NeedsPerson
                         .because(
@@ -194,7 +209,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
                         .into());
                 }
             }
-        } else if needs_pin && (is_done || !(user_can_unlock || policies.allows_tpm())) {
+        } else if needs_pin && (is_done || !(user_can_unlock || allows_tpm)) {
             return Err(NeedsPerson
                 .because(
                     "group policy allows no PIN, but the TPM alone is not sufficient for this drive. Allow \
@@ -206,6 +221,24 @@ impl<C: Cluster> VolumeWork<'_, C> {
             return Ok(None);
         }
         Ok(Some(if user_can_unlock { Unlock::Existing } else { Unlock::Tpm }))
+    }
+
+    /// Whether only the exception for InstantGo and HSTI allows the TPM alone. Windows decides whether the hardware
+    /// qualifies, so the agent tries.
+    pub fn relies_on_pin_exception(&self) -> bool {
+        let policies = self.round.policies();
+        !policies.allows_tpm() && policies.has_pin_exception() && !self.is_tpm_refused
+    }
+
+    fn no_keyboard(&self, consequence: &str) -> WorkError {
+        let why = format!(
+            "Windows refuses a PIN because this computer has no keyboard at startup, {consequence}. If it \
+             can be started with a keyboard, enable the group policy that allows preboot keyboard input on \
+             slates. Otherwise require no PIN for this computer. To ask the user again, run `strongroom \
+             agent encrypt {}`",
+            self.drive_name()
+        );
+        NeedsPerson.because(why).into()
     }
 
     /// Plans for a volume that starts only with a key file. Adding the TPM alone would bypass a USB key. But a key file

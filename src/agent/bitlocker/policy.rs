@@ -24,7 +24,8 @@ pub(super) const READ_VALUES: [(&str, &str); 3] = [
         "UseAdvancedStartup UseTPM UseTPMPIN UseTPMKey UseTPMKeyPIN MinimumPIN UseEnhancedPin DisallowStandardUserPINReset \
          OSPassphraseLength FDVPassphrase FDVEnforcePassphrase FDVPassphraseLength RDVPassphraseLength RDVConfigureBDE \
          RDVAllowBDE EncryptionMethodWithXtsOs EncryptionMethodWithXtsFdv EncryptionMethodWithXtsRdv \
-         EncryptionMethodNoDiffuser EncryptionMethod OSEncryptionType FDVEncryptionType RDVEncryptionType",
+         EncryptionMethodNoDiffuser EncryptionMethod OSEncryptionType FDVEncryptionType RDVEncryptionType \
+         OSEnablePreBootPinExceptionOnDECapableDevice OSEnablePrebootInputProtectorsOnSlates",
     ),
     (
         MBAM_POLICY,
@@ -167,6 +168,16 @@ impl Policies<'_> {
     /// Whether Windows allows the TPM alone.
     pub fn allows_tpm(self) -> bool {
         self.windows_value("UseAdvancedStartup") != Some(1) || self.allows_start("UseTPM")
+    }
+
+    /// Whether Windows allows the TPM alone on hardware that complies with InstantGo or HSTI, although it requires a PIN.
+    pub fn has_pin_exception(self) -> bool {
+        self.windows_value("OSEnablePreBootPinExceptionOnDECapableDevice") == Some(1)
+    }
+
+    /// Whether Windows allows a PIN on a tablet.
+    pub fn allows_pin_on_slates(self) -> bool {
+        self.windows_value("OSEnablePrebootInputProtectorsOnSlates") == Some(1)
     }
 
     /// Whether Windows allows a PIN. It does not unless its policy for additional authentication is enabled.

@@ -28,6 +28,21 @@ impl<C: Cluster> VolumeWork<'_, C> {
                 self.round.notes.borrow_mut().outcome = Some(Outcome::Unfit);
                 return Ok(());
             }
+            Err(error) if error.lacks_keyboard() && matches!(unlock, Unlock::Pin(_)) => {
+                self.stored_mut().pin_refusal = Some(self.round.policies().allows_pin_on_slates());
+                self.close_question(&[Topic::ChoosePin]);
+                self.round.notes.borrow_mut().outcome = Some(Outcome::Failed);
+                return self.protect_otherwise();
+            }
+            Err(error)
+                if error.requires_pin()
+                    && matches!(unlock, Unlock::Tpm)
+                    && self.relies_on_pin_exception() =>
+            {
+                self.is_tpm_refused = true;
+                self.close_question(&[Topic::Encrypt]);
+                return self.protect_otherwise();
+            }
             Err(error) => {
                 // The same answer would be refused again, so the question stays away for a while.
                 if let Unlock::Pin(_) | Unlock::Password(_) = unlock {
@@ -87,6 +102,12 @@ impl<C: Cluster> VolumeWork<'_, C> {
         stored.restart_pending_since = None;
         stored.is_ordered &= !is_protected;
         Ok(())
+    }
+
+    /// Plans again after Windows has refused an unlock method. The plan never chooses that method again.
+    fn protect_otherwise(&mut self) -> Result<(), WorkError> {
+        self.refresh()?;
+        self.plan(self.round.limit.is_none())?.map_or(Ok(()), |unlock| self.protect(unlock))
     }
 
     fn note_change(&mut self) {

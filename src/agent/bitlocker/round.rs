@@ -362,7 +362,8 @@ fn take_order(state: &mut AgentState, indices: &mut Vec<usize>, order: &Order) -
             )));
         }
         Order::CancelEncryption(_) => (stored.is_ordered, stored.is_starting) = (false, false),
-        Order::Encrypt(_) => (stored.is_ordered, stored.is_starting) = (true, true),
+        // A tablet may have got a keyboard.
+        Order::Encrypt(_) => (stored.is_ordered, stored.is_starting, stored.pin_refusal) = (true, true, None),
         Order::Rotate(_) => volume.must_rotate = true,
         // Send the refused passwords again: an officer may have moved them to this machine meanwhile.
         Order::RemoveOtherKeys(_) => stored.refused_at = None,

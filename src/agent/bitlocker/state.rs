@@ -43,6 +43,10 @@ pub struct BitLockerVolume {
     /// A hardware test with a PIN has failed, and none has passed since. Not even an order skips the next one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) must_pass_test: bool,
+    /// Windows has refused a PIN for lack of a keyboard. The value says whether its policy then allowed a PIN on tablets: the
+    /// user is asked again when that changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pin_refusal: Option<bool>,
     /// When the agent learned that its password was revealed. It is cleared once the user can unlock the volume as usual.
     pub(super) recovered_at: Option<Timestamp>,
     /// The deadline of the most recently revealed password. Its `is_over` is set once the volume has a protector for its
@@ -90,6 +94,7 @@ impl BitLockerVolume {
             is_late,
             hardware_test: HardwareTest::None,
             must_pass_test: false,
+            pin_refusal: None,
             recovered_at: None,
             recovery: None,
             unrevealed: Vec::new(),

@@ -31,6 +31,8 @@ pub(super) struct VolumeWork<'a, C> {
     pub is_new: bool,
     /// The state file said that it belongs to this computer when the work began.
     pub was_own: bool,
+    /// Windows has refused the TPM alone in this round.
+    pub is_tpm_refused: bool,
 }
 
 /// Why the work on a volume has ended early.
@@ -66,6 +68,7 @@ impl<'a, C: Cluster> VolumeWork<'a, C> {
             receipts: Vec::new(),
             is_new,
             was_own,
+            is_tpm_refused: false,
         }
     }
 
