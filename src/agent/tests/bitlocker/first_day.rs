@@ -36,6 +36,42 @@ fn under_the_policy_of_mbam_a_user_replaces_a_forgotten_pin() {
     assert!(pc.windows.restart());
 }
 
+fn migration_guide() -> String {
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/start/mbam.md"))
+        .expect("the guide")
+}
+
+#[test]
+fn the_settings_of_the_migration_guide_keep_the_pin_and_the_password_of_a_data_drive() {
+    let guide = migration_guide();
+    let quoted = guide.split('`').filter_map(|text| text.split_once(" = "));
+    let values = Vec::from_iter(quoted.filter_map(|(name, number)| Some((name, number.parse().ok()?))));
+    for (disks, topic) in [
+        (vec![Disk::plain('C')], Topic::ChoosePin),
+        (vec![Disk::encrypted('C', &[PIN, RECOVERY]), Disk::plain('D')], Topic::ChoosePassword),
+    ] {
+        let pc = allowing(Pc::with(disks), MayChange::Everything)
+            .enforcing(|wanted| (wanted.os_protectors, wanted.grace_days) = (vec![Word::TpmPin], 3));
+        pc.windows.set(FVE, &values);
+        assert_eq!((pc.round(), pc.topic()), (String::new(), Some(topic)));
+    }
+}
+
+#[test]
+fn the_migration_guide_removes_nothing_before_its_replacement_is_in_place() {
+    let guide = migration_guide();
+    let steps = [
+        "Create the exemptions",
+        "kiosks",
+        "Recreate the BitLocker settings",
+        "Set the agent mode",
+        "Remove the computers from the deployment",
+        "Uninstall the MBAM client",
+        "Unlink MBAM's Group Policy",
+    ];
+    assert!(steps.map(|step| guide.find(step).expect(step)).is_sorted());
+}
+
 #[test]
 fn a_site_that_forbids_changes_of_the_pin_still_gets_a_new_one_after_a_recovery() {
     let pc = Pc::settled(&[PIN, RECOVERY]);

@@ -287,7 +287,9 @@ fn an_old_password_stays_until_the_directories_have_the_new_one() {
     pc.setup.backup = "both".parse().expect("a word");
     pc.windows.failing.set(Some(("BackupRecoveryInformationToActiveDirectory", 1)));
     pc.cluster.reveal();
-    assert!(pc.round().starts_with("+NumericalPassword ! C: group policy does not let Windows store"));
+    assert!(pc.round().starts_with(
+        "+NumericalPassword BackupRecoveryInformationToCloudDomain ! C: group policy does not let Windows store"
+    ));
     assert!(pc.round().starts_with("! "), "no further password is added");
     // Now the new one is seen too.
     pc.cluster.reveal();
@@ -299,6 +301,72 @@ fn an_old_password_stays_until_the_directories_have_the_new_one() {
     );
     assert_eq!(pc.round(), "");
     assert_settled(&pc);
+}
+
+/// A computer whose backup to Entra ID always fails.
+fn with_failing_backup(kinds: &[u32]) -> Pc {
+    let mut pc = Pc::settled(kinds);
+    pc.setup.backup = "entra".parse().expect("a word");
+    pc.windows.failing.set(Some(("BackupRecoveryInformationToCloudDomain", 0x8007_2F9A)));
+    pc
+}
+
+/// The changes of a round that reports the failed backup.
+#[track_caller]
+fn changes(told: String) -> String {
+    let (changes, problem) = told.split_once('!').expect("a problem");
+    assert!(problem.contains("BackupRecoveryInformationToCloudDomain"), "{told}");
+    changes.trim().to_owned()
+}
+
+#[test]
+fn a_revealed_password_goes_at_the_limit_although_the_backup_keeps_failing() {
+    for (kind, first, last) in [(TPM, "+NumericalPassword", "DeleteKeyProtector"), (PIN, "", ROTATION)] {
+        let pc = with_failing_backup(&[kind, RECOVERY]);
+        pc.recover('C');
+        for (hours, expected) in [(0, first), (69, ""), (2, ""), (2, last), (24, "")] {
+            pc.windows.wait(hours);
+            assert_eq!(changes(pc.round()), expected);
+        }
+        assert_settled(&pc);
+        pc.windows.failing.take();
+        assert_eq!([pc.round(), pc.round()], ["BackupRecoveryInformationToCloudDomain", ""]);
+    }
+}
+
+#[test]
+fn further_reveals_do_not_keep_a_revealed_password_while_the_backup_fails() {
+    let pc = with_failing_backup(&[TPM, RECOVERY]);
+    let first = pc.windows.disk('C').of(RECOVERY).remove(0);
+    for _ in 0..3 {
+        pc.cluster.reveal();
+        changes(pc.round());
+        pc.windows.wait(48);
+    }
+    assert!(!pc.windows.disk('C').protectors.contains(&first));
+}
+
+#[test]
+fn an_order_removes_the_old_passwords_although_the_backup_fails() {
+    let pc = with_failing_backup(&[TPM, RECOVERY]);
+    pc.recover('C');
+    pc.round();
+    assert_eq!(changes(pc.ordered(Some(Order::Rotate(None)))), format!("{ROTATION} DeleteKeyProtector"));
+    assert_settled(&pc);
+}
+
+#[test]
+fn a_failing_backup_keeps_a_password_that_is_only_old_but_not_one_that_was_retired() {
+    let mut pc = with_failing_backup(&[TPM, RECOVERY]);
+    let image = pc.windows.disk('C').of(RECOVERY);
+    pc.ordered(Some(Order::Rotate(None)));
+    pc.windows.disk('C').protectors.extend(image);
+    assert_eq!(changes(pc.round()), "DeleteKeyProtector");
+    pc.setup.agent.settings.rotate_days = Some(30);
+    for expected in ["+NumericalPassword", "", ""] {
+        pc.windows.wait(31 * 24);
+        assert_eq!(changes(pc.round()), expected);
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Encryption by the policies of the cluster, of MBAM and of Windows.
 
 use strongroom_domain::machines::reported::Code;
-use strongroom_domain::machines::reported::words::{Cipher, Enforcement, TpmState};
+use strongroom_domain::machines::reported::words::{Cipher, Enforcement, MachineType, TpmState};
 
 use super::*;
 
@@ -22,6 +22,50 @@ fn nothing_is_encrypted_until_a_policy_or_an_order_says_so() {
     let pc = pc.enforcing(|wanted| wanted.is_exempt = false);
     assert_eq!((pc.round(), pc.report().policy.enforcement), (ENCRYPTION.to_owned(), Enforcement::Enforced));
     assert_eq!(plain().order(Order::Encrypt, "c:"), AT_ONCE);
+}
+
+fn virtual_machine(disks: Vec<Disk>) -> Pc {
+    let pc = Pc::with(disks);
+    pc.windows.machine_type.set(MachineType::Virtual);
+    pc
+}
+
+#[test]
+fn no_policy_encrypts_a_virtual_machine_and_the_report_says_why() {
+    let policies: [fn(Pc) -> Pc; 3] =
+        [|pc| pc.enforcing(|_| {}), |pc| pc.wanting_pin(2), |pc| pc.under_mbam(4)];
+    let new = Disk::encrypted('C', &[]).with_clear_key(ENCRYPTED);
+    let being_decrypted = Disk::encrypted('C', &[TPM, RECOVERY]).with_clear_key(DECRYPTION_PAUSED);
+    for policy in policies {
+        for disk in [Disk::plain('C'), new.clone(), being_decrypted.clone()] {
+            let pc = policy(virtual_machine(vec![disk.clone()]));
+            for _ in 0..2 {
+                assert!(pc.round().starts_with("! C: this computer is a virtual machine"));
+                pc.windows.wait(100);
+            }
+            assert_eq!((&*pc.windows.disk('C'), pc.topic()), (&disk, None));
+            assert!(
+                pc.report().error.is_some_and(|error| error.text.contains("strongroom agent encrypt C:"))
+            );
+        }
+    }
+    let pc = virtual_machine(vec![Disk::plain('C')]).enforcing(|wanted| wanted.is_exempt = true);
+    assert_eq!(pc.round(), "");
+}
+
+#[test]
+fn a_drive_of_a_virtual_machine_is_encrypted_by_order_and_then_managed_like_any_other() {
+    let pc = virtual_machine(vec![Disk::plain('C'), Disk::plain('D')]).enforcing(|_| {});
+    assert_eq!(pc.order(Order::Encrypt, "C:"), AT_ONCE);
+    pc.windows.wait(1);
+    assert!(pc.round().starts_with("! D: this computer is a virtual machine"));
+    pc.recover('C');
+    assert!(pc.round().starts_with("+NumericalPassword DeleteKeyProtector ! D: "));
+    assert!(pc.order(Order::Encrypt, "D:").ends_with("Encrypt EnableKeyProtectors"));
+    pc.windows.disk('C').has_clear_key = true;
+    assert_eq!(pc.round(), "");
+    pc.windows.wait(4);
+    assert_eq!(pc.round(), "EnableKeyProtectors");
 }
 
 #[test]

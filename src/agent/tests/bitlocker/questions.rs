@@ -99,9 +99,89 @@ fn a_user_is_not_asked_over_and_over() {
     assert_eq!((pc.round(), pc.topic()), (String::new(), None));
     let pc = Pc::settled(&[TPM, RECOVERY]).wanting_pin(0);
     pc.round();
-    pc.windows.failing.set(Some(("ProtectKeyWithTPMAndPIN", 0x8031_00B5)));
+    pc.windows.failing.set(Some(("ProtectKeyWithTPMAndPIN", 0x8000_4005)));
     assert_eq!(pc.answer(Topic::ChoosePin, Some("135791")).0, Outcome::Failed);
     assert_eq!((pc.round(), pc.topic()), (String::new(), None));
+}
+
+/// Windows' policy requires a PIN, with or without its exception for InstantGo and HSTI.
+fn requiring_pin(pc: Pc, exception: u32) -> Pc {
+    pc.windows
+        .set(FVE, &[("UseAdvancedStartup", 1), ("UseTPM", 0), ("UseTPMPIN", 1), (PIN_EXCEPTION, exception)]);
+    pc
+}
+
+/// For a month the user is not asked, and the report says why the drive has no PIN.
+#[track_caller]
+fn assert_reported_as_tablet(pc: &Pc, consequence: &str) {
+    for _ in 0..3 {
+        pc.windows.wait(10 * 24);
+        pc.round();
+        let error = pc.report().error.expect("an error").text;
+        assert!(error.contains("no keyboard") && error.contains(consequence), "{error}");
+        assert!(pc.topic().is_none() && pc.report().volumes[0].reasons.contains(&Code::NoTpmPin));
+    }
+}
+
+#[test]
+fn a_tablet_is_encrypted_without_a_pin_and_reported_and_its_user_is_not_asked_again() {
+    for pc in [plain().wanting_pin(5), requiring_pin(plain().wanting_pin(5), 1)] {
+        pc.windows.has_keyboard.set(false);
+        pc.round();
+        let answered = pc.answer(Topic::ChoosePin, Some("135791"));
+        assert_eq!((answered, pc.topic()), ((Outcome::Failed, ENCRYPTION.to_owned()), None));
+        pc.pass_test();
+        assert_reported_as_tablet(&pc, "without a PIN");
+        assert!(pc.windows.disk('C').is_protected());
+    }
+}
+
+#[test]
+fn a_tablet_is_asked_again_once_policy_allows_its_pin_or_by_order() {
+    for is_ordered in [false, true] {
+        let pc = Pc::settled(&[TPM, RECOVERY]).wanting_pin(0);
+        pc.windows.has_keyboard.set(false);
+        pc.round();
+        assert_eq!(pc.answer(Topic::ChoosePin, Some("135791")).0, Outcome::Failed);
+        assert_reported_as_tablet(&pc, "without a PIN");
+        pc.windows.has_keyboard.set(is_ordered);
+        pc.windows.set(FVE, &[(INPUT_ON_SLATES, (!is_ordered).into())]);
+        pc.ordered(is_ordered.then(|| Order::Encrypt("C:".to_owned())));
+        assert_eq!(pc.answer(Topic::ChoosePin, Some("135791")), done("+TPMAndPIN DeleteKeyProtector"));
+    }
+}
+
+#[test]
+fn a_tablet_gets_the_tpm_alone_neither_against_windows_policy_nor_beside_a_pin() {
+    let pc = requiring_pin(plain().wanting_pin(5), 0);
+    pc.windows.has_keyboard.set(false);
+    pc.round();
+    pc.answer(Topic::ChoosePin, Some("135791"));
+    assert_reported_as_tablet(&pc, "does not allow the TPM alone");
+
+    let pc = Pc::with(vec![Disk::encrypted('C', &[PIN, RECOVERY]).with_clear_key(ENCRYPTED)]).wanting_pin(0);
+    pc.windows.has_keyboard.set(false);
+    pc.order(Order::Encrypt, "C:");
+    assert!(pc.answer(Topic::ChoosePin, Some("135791")).1.contains("the drive already has a PIN"));
+    assert_eq!((pc.topic(), pc.windows.disk('C').kinds()), (None, vec![RECOVERY, PIN]));
+}
+
+#[test]
+fn windows_exception_from_the_pin_applies_to_the_hardware_that_windows_accepts() {
+    for pc in [plain().enforcing(|_| {}), plain().wanting_pin(0)] {
+        assert_eq!(requiring_pin(pc, 1).round(), ENCRYPTION);
+    }
+    for pc in
+        [plain().enforcing(|_| {}), plain().enforcing(|wanted| wanted.grace_days = 2), plain().wanting_pin(0)]
+    {
+        let pc = requiring_pin(pc, 1);
+        pc.windows.is_instant_go.set(false);
+        pc.round();
+        if pc.topic() == Some(Topic::Encrypt) {
+            assert_eq!(pc.answer(Topic::Encrypt, Some("")).0, Outcome::Done);
+        }
+        assert_eq!(pc.answer(Topic::ChoosePin, Some("135791")), done("+TPMAndPIN EncryptAfterHardwareTest"));
+    }
 }
 
 #[test]
@@ -165,6 +245,57 @@ fn after_a_recovery_the_user_sets_a_new_pin_or_keeps_it_and_only_then_the_passwo
             (Some(Topic::NewPin), done(&format!("{changes}+NumericalPassword DeleteKeyProtector")), None)
         );
     }
+}
+
+/// The user recovers C:, and Windows replaces that password before the agent's next round.
+fn recover_with_rotation_by_windows(pc: &Pc) {
+    pc.recover('C');
+    let used = pc.recovered.borrow().last().expect("a password").0.clone();
+    pc.windows.disk('C').protectors.retain(|own| own.secret != used);
+    pc.windows.disk('C').protectors.push(Protector::new(RECOVERY));
+}
+
+#[test]
+fn after_windows_has_rotated_the_password_the_user_is_asked_once_for_each_reveal() {
+    // With several passwords, the cluster goes on listing the revealed ones.
+    for kinds in [&[PIN, RECOVERY][..], &[PIN, RECOVERY, RECOVERY]] {
+        let pc = Pc::settled(kinds);
+        for typed in [Some("135791"), None, Some("975319")] {
+            recover_with_rotation_by_windows(&pc);
+            for health in [Health::NoQuorum, Health::Up, Health::Up] {
+                pc.cluster.health.set(health);
+                pc.round();
+                assert_eq!(pc.topic(), (health == Health::Up).then_some(Topic::NewPin));
+            }
+            assert_eq!(pc.answer(Topic::NewPin, typed).0, Outcome::Done);
+            assert_eq!((pc.round(), pc.topic()), (String::new(), None));
+        }
+    }
+}
+
+#[test]
+fn windows_rotation_is_noticed_for_a_password_that_the_last_round_has_added() {
+    let pc = Pc::settled(&[PIN, RECOVERY]);
+    pc.ordered(Some(Order::Rotate(None)));
+    recover_with_rotation_by_windows(&pc);
+    assert_eq!((pc.round(), pc.topic()), (String::new(), Some(Topic::NewPin)));
+}
+
+#[test]
+fn after_windows_has_rotated_the_password_the_tpm_is_still_sealed_again() {
+    let pc = Pc::settled(&[TPM, RECOVERY]);
+    pc.windows.disk('C').has_stale_seal = true;
+    recover_with_rotation_by_windows(&pc);
+    assert_eq!([pc.round(), pc.round()], ["EnableKeyProtectors", ""]);
+    assert!(pc.windows.restart());
+}
+
+#[test]
+fn an_imported_password_that_was_revealed_and_replaced_long_ago_asks_for_no_pin() {
+    let pc = Pc::with(vec![Disk::encrypted('C', &[PIN, RECOVERY])]);
+    keys::store(&pc, &Disk::encrypted('C', &[RECOVERY]), "C:", false);
+    pc.cluster.reveal();
+    assert_eq!(([pc.round(), pc.round()], pc.topic()), ([String::new(), String::new()], None));
 }
 
 #[test]

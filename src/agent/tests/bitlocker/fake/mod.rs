@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use strongroom_agent::bitlocker::{Drive, Fault, MachineFacts, Outputs, Value, Windows};
-use strongroom_domain::machines::reported::words::{TpmState, VolumeKind};
+use strongroom_domain::machines::reported::words::{MachineType, TpmState, VolumeKind};
 use strongroom_domain::values::ids::{KeyId, Timestamp};
 
 pub use self::disks::*;
@@ -17,6 +17,8 @@ pub use self::disks::*;
 pub const FVE: &str = r"SOFTWARE\Policies\Microsoft\FVE";
 pub const MBAM: &str = r"SOFTWARE\Policies\Microsoft\FVE\MDOPBitLockerManagement";
 pub const MBAM_CLIENT: &str = r"SOFTWARE\Microsoft\MBAM";
+pub const PIN_EXCEPTION: &str = "OSEnablePreBootPinExceptionOnDECapableDevice";
+pub const INPUT_ON_SLATES: &str = "OSEnablePrebootInputProtectorsOnSlates";
 
 pub const START_MS: u64 = 1_800_000_000_000;
 
@@ -65,6 +67,11 @@ pub struct FakeWindows {
     pub disks: RefCell<Vec<Disk>>,
     pub user: Rc<User>,
     pub tpm: Cell<TpmState>,
+    pub machine_type: Cell<MachineType>,
+    /// A tablet has no keyboard before Windows starts.
+    pub has_keyboard: Cell<bool>,
+    /// The hardware complies with InstantGo or HSTI, so Windows' exception from the PIN can apply.
+    pub is_instant_go: Cell<bool>,
     pub has_bitlocker: Cell<bool>,
     pub is_restart_pending: Cell<bool>,
     pub other_encryption: Cell<Option<&'static str>>,
@@ -100,6 +107,9 @@ impl FakeWindows {
                 has_working_tpm: Cell::new(true),
             }),
             tpm: Cell::new(TpmState::Ready),
+            machine_type: Cell::default(),
+            has_keyboard: Cell::new(true),
+            is_instant_go: Cell::new(true),
             has_bitlocker: Cell::new(true),
             is_restart_pending: Cell::new(false),
             other_encryption: Cell::new(None),
@@ -252,7 +262,8 @@ impl FakeWindows {
             }
             "ProtectKeyWithTPM" => {
                 self.check_tpm(disk)?;
-                let is_advanced = self.policy("UseAdvancedStartup") == Some(1);
+                let is_excepted = self.is_instant_go.get() && self.policy(PIN_EXCEPTION) == Some(1);
+                let is_advanced = self.policy("UseAdvancedStartup") == Some(1) && !is_excepted;
                 refuse(is_advanced && self.policy("UseTPMPIN") == Some(1), 0x8031_0061)?;
                 refuse(is_advanced && self.policy("UseTPM") == Some(0), 0x8031_0066)?;
                 return disk.add(TPM, None);
@@ -369,6 +380,9 @@ impl FakeWindows {
     }
 
     fn check_pin(&self, pin: &str) -> Result<(), Fault> {
+        if !self.has_keyboard.get() && self.policy(INPUT_ON_SLATES) != Some(1) {
+            return Err(Fault(0x8031_00B5));
+        }
         if !(self.policy("MinimumPIN").unwrap_or(6) as usize..=20).contains(&pin.len()) {
             return Err(Fault(0x8031_0068));
         }
@@ -432,7 +446,8 @@ impl Windows for FakeWindows {
 
     fn facts(&self) -> MachineFacts {
         let users = vec![r"CORP\user1".parse().expect("a user")];
-        MachineFacts { os: "Windows 11".to_owned(), users, ..MachineFacts::default() }
+        let machine_type = self.machine_type.get();
+        MachineFacts { os: "Windows 11".to_owned(), machine_type, users, ..MachineFacts::default() }
     }
 
     fn now(&self) -> Timestamp {
