@@ -97,16 +97,23 @@ jobs:
       - uses: actions/download-artifact@v5
         with:
           merge-multiple: true
-      - name: Install and upgrade
+      - name: Install, change and clear settings, and upgrade
         run: |
-          foreach ($what in 'strongroom.msi MODE=escrow-only ROTATEDAYS=90 ZONE=west', 'newer.msi ZONE=east') {
+          $steps = [ordered]@{
+            'strongroom.msi MODE=escrow-only ROTATEDAYS=90 RECOVERYDAYS=5 ZONE=west' = 'escrow-only,90,5,west'
+            'strongroom.msi ZONE=north'                                              = 'escrow-only,90,5,north'
+            'strongroom.msi RECOVERYDAYS=""'                                         = 'escrow-only,90,,north'
+            'strongroom.msi'                                                         = 'escrow-only,90,,north'
+            'newer.msi ZONE=east ROTATEDAYS=""'                                      = 'escrow-only,,,east'
+          }
+          foreach ($what in $steps.Keys) {
             $code = (Start-Process msiexec "/i $what /qn /l*v install.log" -Wait -PassThru).ExitCode
             if ($code -notin 0, 3010) { Get-Content install.log; exit $code }
             if ((Get-Service Strongroom).Status -ne 'Running') { throw 'the service does not run' }
+            $settings = Get-ItemProperty HKLM:\SOFTWARE\Strongroom
+            $found = "$($settings.Mode),$($settings.RotateDays),$($settings.RecoveryDays),$($settings.Zone)"
+            if ($found -ne $steps[$what]) { throw "after $what, the settings are: $found" }
           }
-          $settings = Get-ItemProperty HKLM:\SOFTWARE\Strongroom
-          $kept = "$($settings.Mode) $($settings.RotateDays) $($settings.Zone)"
-          if ($kept -ne 'escrow-only 90 east') { throw "after the upgrade, the settings are: $kept" }
           $products = Get-ItemProperty HKLM:\SOFTWARE\Microsoft\Windows\CurrentVersion\Uninstall\*
           $versions = ($products | Where-Object DisplayName -eq 'Strongroom Agent').DisplayVersion
           if ("$versions" -ne '100.0.0') { throw "the installed versions are: $versions" }
