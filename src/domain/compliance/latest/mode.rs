@@ -12,7 +12,7 @@ use crate::compliance::groups::{GroupSettings, deciding_group};
 use crate::compliance::policy::{DriveSetting, asks_for_pin};
 use crate::keys::rotation::{MachineKeyState, recent_keys_of};
 use crate::machines::inventory::InventoryRecord;
-use crate::machines::reported::words::{Protection, VolumeKind};
+use crate::machines::reported::words::{MachineType, Protection, VolumeKind};
 use crate::machines::reported::{ComplianceRecord, MachineReport, VolumeState};
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
@@ -148,6 +148,7 @@ impl ModeDecision {
         let is_added =
             |kind| kind != VolumeKind::Removable && self.drives.of(kind) && !before.drives.of(kind);
         may_be_windows(report)
+            && report.machine_type != MachineType::Virtual
             && report
                 .volumes
                 .iter()

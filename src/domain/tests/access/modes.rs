@@ -5,7 +5,7 @@ use crate::access::records::labels::MachineLabel;
 use crate::compliance::{FindingKind, ReasonKind, Status};
 use crate::latest::{self, AgentMode, ModeDecision, ModeSubject};
 use crate::machines::reported::Code;
-use crate::machines::reported::words::{Cipher, Conversion, Protection, Protector};
+use crate::machines::reported::words::{Cipher, Conversion, MachineType, Protection, Protector};
 use crate::reports::Bundle;
 
 const GROUPS: &str =
@@ -84,6 +84,17 @@ fn a_computer_that_gets_no_unit_or_has_nothing_to_encrypt_does_not_wait() {
     assert_eq!(["LNX-1", "DONE-1", "CLOUD-1"].map(|machine| fleet.waits_for_unit(machine)), [false; 3]);
     // It was only in a list of purchases, and has now joined the domain.
     assert!(fleet.decision("CLOUD-1", "CLOUD-1.corp.example").awaited_group.is_some());
+}
+
+#[test]
+fn a_preview_does_not_announce_that_a_virtual_machine_starts_encrypting() {
+    let [before, after] =
+        ["nothing", "everything"].map(|all| Fleet::with_modes(all, &[]).decision("PC-1", "PC-1"));
+    let mut report = Fleet::new().document("PC-1", &[], &[]);
+    report.volumes[0].protection = Protection::Off;
+    assert!(after.starts_encrypting(&before, &report));
+    report.machine_type = MachineType::Virtual;
+    assert!(!after.starts_encrypting(&before, &report));
 }
 
 #[test]
