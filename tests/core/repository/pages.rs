@@ -47,7 +47,9 @@ fn every_link_of_a_page_leads_somewhere() {
     let readmes =
         ["benches", "cluster", "src", "tests"].into_iter().flat_map(|folder| files(&root().join(folder)));
     let readmes = readmes.filter(|path| path.ends_with("README.md") || path.ends_with("proofs.md"));
-    for path in pages().into_iter().chain(readmes).chain([root().join("README.md")]) {
+    for path in
+        pages().into_iter().chain(readmes).chain(["README.md", "CHANGELOG.md"].map(|name| root().join(name)))
+    {
         // A link may be wrapped between its words, never between its brackets.
         let text = prose(&read(&path)).collect::<Vec<_>>().join("\n");
         let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
