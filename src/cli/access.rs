@@ -9,6 +9,7 @@ use strongroom_client::Client;
 use strongroom_domain::access::credentials::invitations::is_meant;
 use strongroom_domain::values::ids::{Identity, NodeId, Role};
 use strongroom_protocol::proto::{AccessList, Invitation, InviteRequest, Profile};
+use strongroom_util::shell;
 use uuid::Uuid;
 
 use super::global::AsNode;
@@ -146,7 +147,8 @@ impl InviteArgs {
         if let Some(warning) = warning_of_profiles(&client, invitation.replaces).await {
             printer.note(&format!("warning: {warning}"));
         }
-        let (text, command) = (token.text(), if token.is_for_nodes() { "join" } else { "login" });
+        let (text, command) =
+            (token.text(), if token.is_for_nodes() { "strongroom join {}" } else { "strongroom login {}" });
         let text = text.expose_text().unwrap_or_default();
         let mut document = json!(invitation);
         document["token"] = text.into();
@@ -155,13 +157,13 @@ impl InviteArgs {
             let approval = match invitation.state.as_str() {
                 "valid" => String::new(),
                 _ => format!(
-                    "\n\nAnother officer must approve it first: strongroom access approve {}",
-                    invitation.id
+                    "\n\nAnother officer must approve it first: {}",
+                    shell::command("strongroom access approve {}", &[&invitation.id])
                 ),
             };
             format!(
-                "This command admits {invited}, until {until}. Protect it like a password.\n\n  strongroom \
-                 {command} {text}{approval}"
+                "This command admits {invited}, until {until}. Protect it like a password.\n\n  {}{approval}",
+                shell::command(command, &[&text])
             )
         })
     }

@@ -162,7 +162,7 @@ pub fn facts(pairs: &[(&str, String)]) -> String {
 pub fn wrapped(label: &str, text: &str) -> String {
     let indent = label.chars().count();
     let (mut lines, mut used) = (label.to_owned(), indent);
-    for word in text.split_whitespace() {
+    for word in unbroken_words(text) {
         let length = word.chars().count();
         if used > indent && used + 1 + length > WIDTH {
             lines.push('\n');
@@ -176,6 +176,19 @@ pub fn wrapped(label: &str, text: &str) -> String {
         used += length;
     }
     lines
+}
+
+/// The words of `text`. A command with a quoted value counts as one, because a line break would change that value.
+fn unbroken_words(text: &str) -> impl Iterator<Item = &str> {
+    let is_kept = |span: &str| span.starts_with("strongroom ") && span.contains(['"', '\'']);
+    let (mut spans, mut is_in_command) = (text.split('`').skip(1), false);
+    let is_break = move |letter: char| {
+        if letter == '`' {
+            is_in_command = spans.next().is_some_and(is_kept);
+        }
+        letter.is_whitespace() && !is_in_command
+    };
+    text.split(is_break).filter(|word| !word.is_empty())
 }
 
 /// How fresh an answer is, on one line.
@@ -248,17 +261,6 @@ pub fn shown_path(path: &Path) -> String {
     if check_is_none("", &text).is_ok() { text } else { "the file".to_owned() }
 }
 
-/// A path as one word of a shell command, to be copied.
-#[cfg(unix)]
-pub fn shell_word(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = |c: char| c.is_alphanumeric() || "/._-+:,@%".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -275,16 +277,16 @@ mod tests {
     }
 
     #[test]
-    fn a_path_to_copy_is_one_word_for_a_shell() {
-        for (path, word) in [
-            ("/tmp/tour", "/tmp/tour"),
-            ("/tmp/my tour", "'/tmp/my tour'"),
-            ("/tmp/$HOME", "'/tmp/$HOME'"),
-            ("/tmp/jo's", r"'/tmp/jo'\''s'"),
-            ("", "''"),
-        ] {
-            assert_eq!(shell_word(Path::new(path)), word);
-        }
+    fn a_command_with_a_quoted_value_stays_on_one_line() {
+        let command = format!("`strongroom salvage \"/old  {}\"`,", "disk ".repeat(20));
+        assert_eq!(
+            wrapped("", &format!("Run {command} and wait")),
+            format!(
+                "Run
+{command}
+and wait"
+            )
+        );
     }
 
     #[test]

@@ -7,3 +7,5 @@ pub mod proto;
 mod released;
 pub mod signed;
 pub mod tls;
+#[doc(hidden)]
+pub mod wording;

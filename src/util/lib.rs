@@ -8,4 +8,6 @@ pub mod net;
 #[doc(hidden)]
 pub mod opaque;
 pub mod private_file;
+#[doc(hidden)]
+pub mod shell;
 pub mod task;

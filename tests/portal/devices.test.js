@@ -73,7 +73,8 @@ test("a repeated list does not accept a later device while the accepted one is i
   const { machine } = key(5);
   const tls = await claim(5, 105);
   const shown = await cluster.cli("officer", "machine", "show", machine);
-  assert.ok(shown.includes(`machine device accept|reject ${machine} ${(await devices(5))[0].id.slice(0, 8)}`), shown);
+  const id = (await devices(5))[0].id.slice(0, 8);
+  for (const verb of ["accept", "reject"]) assert.ok(shown.includes(`machine device ${verb} ${machine} ${id}`), shown);
   await accept(machine);
   await claim(5, 106);
   await cluster.ok(null, "/api/v1/keys", { tls, body: { ...key(107), machine } });

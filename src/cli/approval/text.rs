@@ -159,7 +159,7 @@ fn some_machines(request: &GuardedRequest, first: &[String]) -> String {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
     };
-    format!("{names}\nsee `strongroom approval show {}`", request.id)
+    format!("{names}\nsee `strongroom approval show {id}`", id = request.id)
 }
 
 fn state(granted_by: &str) -> String {

@@ -9,6 +9,7 @@ use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
 use strongroom_protocol::proto;
+use strongroom_protocol::wording;
 
 use crate::cli::args::{ReadArgs, time};
 use crate::cli::output::{freshness, table};
@@ -246,6 +247,9 @@ fn phrase(name: &str, value: &Value) -> String {
         }
         Value::Array(items) => {
             format!("{name} {}", items.iter().map(word).collect::<Vec<_>>().join(", "))
+        }
+        Value::String(_) if matches!(name, "denied" | "to_do") => {
+            format!("{name} {}", wording::with_quoted_commands(&word(value)))
         }
         _ => format!("{name} {}", word(value)),
     }

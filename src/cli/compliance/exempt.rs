@@ -5,6 +5,7 @@ use serde_json::json;
 use strongroom_client::{Client, ExemptionDecision};
 use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto;
+use strongroom_util::shell;
 use uuid::Uuid;
 
 use crate::cli::args::{ConsistencyArgs, time};
@@ -212,7 +213,8 @@ fn text_of(listed: &proto::ListExemptionsResponse) -> String {
         parts.push("no exemptions".to_owned());
     }
     if !listed.next.is_empty() {
-        parts.push(format!("there are more: continue with --after {}", listed.next));
+        parts
+            .push(format!("there are more: continue with {}", shell::command("--after {}", &[&listed.next])));
     }
     parts.push(freshness(listed.freshness.as_ref()));
     parts.join("\n\n")

@@ -6,10 +6,11 @@ use clap::Args;
 use strongroom_domain::values::ids::ClusterName;
 use strongroom_local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster, NODES_MAX};
 use strongroom_node::service::sessions::LINK_LIFETIME_MS;
+use strongroom_util::shell;
 use tokio_util::sync::CancellationToken;
 
 use super::server::stop_signals;
-use crate::cli::output::{cell, line, shell_word, table, wrapped};
+use crate::cli::output::{cell, line, table, wrapped};
 use crate::cli::{Failure, Printer};
 
 #[derive(Debug, Args)]
@@ -86,7 +87,7 @@ pub(super) async fn watch(
 
 /// The command line that starts a node again.
 fn restart(config: &Path) -> String {
-    format!("strongroom server --config {}", shell_word(config))
+    shell::command("strongroom server --config {}", &[&config.display()])
 }
 
 /// The path of this program, to start nodes with.
@@ -131,8 +132,8 @@ fn introduction(cluster: &LocalCluster, invitation: &str) -> String {
          Ctrl-C stops the cluster.",
         layout.cluster,
         layout.dir.display(),
-        endpoints.join(","),
-        shell_word(&layout.profile("operator")),
+        shell::word(endpoints.join(",")),
+        shell::word(layout.profile("operator").display()),
         wrapped("", &profiles),
     )
 }

@@ -15,11 +15,11 @@ use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
 use strongroom_node::server::{identity, load_tls};
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::tls::{Tls, TlsError, certificates_in};
+use strongroom_util::shell;
 
 use super::handover::Handover;
 use super::service_user::{self, ServiceUser};
 use super::setup::has_systemd;
-use crate::cli::output::shell_word;
 use crate::cli::{Exit, Failure, Global, Printer};
 
 /// The configuration file of the installed service.
@@ -217,7 +217,7 @@ fn start_command(config: &Path, has_systemd: bool) -> String {
     if has_systemd && std::path::absolute(config).is_ok_and(|path| path == Path::new(INSTALLED_CONFIG)) {
         return "systemctl enable --now strongroom".to_owned();
     }
-    format!("strongroom server --config {}", shell_word(config))
+    shell::command("strongroom server --config {}", &[&config.display()])
 }
 
 fn sourced(loaded: &Loaded, finding: &Invalid) -> Invalid {

@@ -7,6 +7,7 @@ use strongroom_client::Client;
 use strongroom_domain::salvage::LostChange;
 use strongroom_node::server::offline::OfflineDisk;
 use strongroom_protocol::proto::latest::ChangeOutcome;
+use strongroom_protocol::wording;
 
 use crate::cli::Failure;
 
@@ -49,7 +50,9 @@ pub(super) async fn offer(
             let (outcome, reason) = match answer.outcome() {
                 ChangeOutcome::Known => continue,
                 ChangeOutcome::Kept => (if apply { Outcome::Kept } else { Outcome::Lacking }, None),
-                ChangeOutcome::NeedsAPerson => (Outcome::NeedsAPerson, Some(change.advice())),
+                ChangeOutcome::NeedsAPerson => {
+                    (Outcome::NeedsAPerson, Some(wording::with_quoted_commands(&change.advice())))
+                }
                 ChangeOutcome::Refused => (Outcome::Refused, Some(answer.reason)),
             };
             let (kind, made_by) = (change.kind(), by.map(|by| by.to_string()));

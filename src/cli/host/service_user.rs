@@ -11,10 +11,10 @@ use rustix::fs::{Access, access};
 use strongroom_config::{Config, Loaded};
 use strongroom_domain::values::ids::Invalid;
 use strongroom_node::server::preflight::{Findings, ports, ports_of_other_users};
+use strongroom_util::shell;
 
 use super::node_config::INSTALLED_CONFIG;
 use super::setup::DATA_DIR;
-use crate::cli::output::shell_word;
 use crate::install::{account, tool};
 
 /// systemd reads these two files as root, and passes them to the service.
@@ -141,10 +141,11 @@ fn advise_on_permissions(problem: &mut Invalid, files: &[(String, PathBuf)]) {
             .any(|fault| problem.expected.contains(&format!("{}{fault}", path.display())))
     };
     let Some((field, path)) = files.iter().find(is_about) else { return };
-    let file = shell_word(path);
+    let file = path.display();
     let is_reachable = access(path, Access::EXISTS).is_ok();
     let remedy = if is_reachable {
-        format!("Run `chown strongroom {file} && chmod 600 {file}`.")
+        let chown = shell::command("chown {} {}", &[&"strongroom", &file]);
+        format!("Run `{chown} && {}`.", shell::command("chmod {} {}", &[&600, &file]))
     } else {
         copy_advice(path)
     };
@@ -158,8 +159,8 @@ fn advise_on_permissions(problem: &mut Invalid, files: &[(String, PathBuf)]) {
 
 fn copy_advice(path: &Path) -> String {
     format!(
-        "Run `install -o strongroom -m 600 {} /etc/strongroom/`, and change the setting to that copy.",
-        shell_word(path)
+        "Run `{}`, and change the setting to that copy.",
+        shell::command("install -o strongroom -m 600 {} {}", &[&path.display(), &"/etc/strongroom/"])
     )
 }
 

@@ -12,8 +12,9 @@ use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::ClusterId;
 use strongroom_node::backup::{Backup, BackupContents, BackupError, files_in, is_disk};
 use strongroom_protocol::signed::Manifest;
+use strongroom_util::shell;
 
-use crate::cli::output::{shell_word, shown_path};
+use crate::cli::output::shown_path;
 use crate::cli::{Exit, Failure, Printer};
 
 /// Most files that are named as passed over.
@@ -112,10 +113,10 @@ fn newest_of_each_cluster(
                     // The cluster was put back to an earlier time, and went on in a later term.
                     let ahead = files.iter().filter(|other| other.manifest.index > file.manifest.index);
                     passed_over.extend(ahead.map(|other| {
-                        let path = shell_word(&other.path);
+                        let path = other.path.display();
+let salvage = shell::command("strongroom salvage {}", &[&path]);
                         format!(
-                            "{path}: this backup is older, but may have more keys. Run `strongroom salvage \
-                             {path}` after the restore"
+                            "{path}: this backup is older, but may have more keys. Run `{salvage}` after the restore"
                         )
                     }));
                     newest.push(Newest { file, forks });
@@ -149,7 +150,8 @@ fn choose<'a>(folder: &Path, newest: &'a [Newest]) -> Result<&'a Newest, Failure
                     .last()
                     .map(|fork| format!(", restored from entry {} of {}", fork.index, fork.cluster));
                 let at = at.minute();
-                let (path, name, origin) = (shell_word(path), &node.cluster, origin.unwrap_or_default());
+                let (path, name, origin) =
+                    (shell::word(path.display()), &node.cluster, origin.unwrap_or_default());
                 format!("\n  {path}\n    cluster {name} ({cluster}), entry {index}, dated {at}{origin}")
             };
             let lines: String = rivals.iter().map(line).collect();

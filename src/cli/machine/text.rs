@@ -5,6 +5,7 @@ use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::latest::{
     AssignmentFacts, Departure, DeviceFacts, KeyAnswer, KeyFacts, MachineFacts, UserFacts,
 };
+use strongroom_util::shell;
 
 use crate::cli::output::{facts, table, term, who, wrapped};
 use crate::cli::{Failure, Printer};
@@ -80,7 +81,8 @@ fn text(machine: &MachineFacts) -> String {
     parts.extend(machine.split_names().map(|(old, new)| {
         format!(
             "The agent of {old} reports the name {new}, which has a separate record.\nIf that computer was \
-             renamed, merge the records:\n  strongroom machine merge {old} --into {new}"
+             renamed, merge the records:\n  {}",
+            shell::command("strongroom machine merge {} --into {}", &[&old, &new])
         )
     }));
     parts.extend(device_advice);
@@ -122,8 +124,9 @@ fn device_advice(machine: &MachineFacts) -> Option<String> {
         _ => ("Several devices use this name", "DEVICE".to_owned()),
     };
     Some(format!(
-        "problem: unverified device. {what}.\nFind out which device is this computer, then run\n  strongroom machine device accept|reject {} {device}",
-        machine.machine
+        "problem: unverified device. {what}.\nFind out which device is this computer, then run one of\n  {}\n  {}",
+        shell::command("strongroom machine device accept {} {}", &[&machine.machine, &device]),
+        shell::command("strongroom machine device reject {} {}", &[&machine.machine, &device]),
     ))
 }
 
@@ -170,14 +173,19 @@ fn advice(machine: &str, key: &KeyFacts) -> Option<String> {
             other => format!("conflicts with key {other:.8}"),
         };
         Some(format!(
-            "problem: conflicting key. Key {id} {what}.\nFind out whether it is right, then run\n  strongroom key accept|withdraw {id}"
+            "problem: conflicting key. Key {id} {what}.\nFind out whether it is right, then run one of\n  \
+             strongroom key accept {id}\n  strongroom key withdraw {id}"
         ))
     } else if let Some(other) = key.shared_with.first() {
         Some(format!(
-            "recovery key {id} is also escrowed for {}. Run one of\n  strongroom machine merge {other} \
-             --into {machine}    # one computer\n  strongroom machine retire {other}    # its disk is in \
-             {machine} now\n  strongroom machine rotate {machine}    # a copied disk",
-            key.shared_with.join(", ")
+            "recovery key {id} is also escrowed for {}. Run one of\n  {}    # one computer\n  {}    # its disk \
+             is in {} now\n  {}    # a copied disk",
+            key.shared_with.join(", "),
+            shell::command("strongroom machine merge {} --into {}", &[other, &machine]),
+            shell::command("strongroom machine retire {}", &[other]),
+            // Not every shell knows comments.
+            shell::word(machine),
+            shell::command("strongroom machine rotate {}", &[&machine]),
         ))
     } else {
         key.on_clone.then(|| {

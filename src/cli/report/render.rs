@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
 use strongroom_protocol::proto::csv::{LIST_JOIN, csv_line};
 use strongroom_protocol::proto::{ReportColumn, ReportHeader, ReportRow, ReportRows, ReportTotals};
+use strongroom_util::shell;
 
 use super::ReportFormat;
 use super::computer::computer_text;
@@ -172,7 +173,7 @@ fn more_text(kind: ReportKind, totals: &ReportTotals) -> Option<String> {
     };
     Some(match totals.next.as_str() {
         "" => format!("there are more rows: raise --limit, or {narrow}"),
-        next => format!("there are more rows: continue with --after {next}"),
+        next => format!("there are more rows: continue with {}", shell::command("--after {}", &[&next])),
     })
 }
 

@@ -9,6 +9,7 @@ mod names;
 
 use strongroom_domain::values::ids::{Invalid, is_plain};
 use strongroom_domain::values::typed::{letters, lower};
+use strongroom_util::shell;
 
 use self::names::{
     ColumnNames, DEVICES, DISTINGUISHED_NAMES, ENCRYPTION_WORDS, KEY_COLUMNS, LAST_RESORTS, MACHINE_COLUMNS,
@@ -337,13 +338,15 @@ impl TableHeader {
                 let name = shown(name);
                 advice.push(format!(
                     "the column {name} is not used to retire computers. If it gives the status of the \
-                     computer, add --map {column}=\"{name}\""
+                     computer, add --map {column}={}",
+                    shell::word(&name)
                 ));
             } else if ["devicemapping", "usernames"].contains(&folded.as_str()) {
                 let name = shown(name);
                 advice.push(format!(
                     "the column {name} is not used to assign users. If everybody in it may get the \
-                     computer's keys, add --map user=\"{name}\""
+                     computer's keys, add --map user={}",
+                    shell::word(&name)
                 ));
             }
             if columns[place].or(fallback).is_none() && !folded.is_empty() {
@@ -402,7 +405,8 @@ impl TableHeader {
             let name = likely.map_or_else(|| "NAME".to_owned(), |(_, place)| shown(names[*place]));
             format!(
                 "The header line is missing, or no column is recognised as the computer name. Add a header \
-                 line, or select the column with --map machine=\"{name}\"."
+                 line, or select the column with --map machine={}.",
+                shell::word(&name)
             )
         };
         Err(Invalid::new("header", expected))

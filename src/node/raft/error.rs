@@ -7,6 +7,7 @@ use strongroom_domain::reports::lookup::LookupError;
 use strongroom_domain::state::StateError;
 use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_domain::values::refusal::Refusal;
+use strongroom_protocol::wording;
 use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
 use strongroom_store::journal::JournalError;
@@ -99,7 +100,7 @@ pub enum NodeError {
     },
     /// The domain refused a command that this node proposed itself, or refused a command before it was in the
     /// log. Other refusals are replies, not errors.
-    #[error("{}", .0.message())]
+    #[error("{}", wording::message(.0))]
     Refused(Refusal),
     /// This node is quarantined because its state differs from that of the others.
     #[error(

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use strongroom_domain::values::ids::KeyId;
+use strongroom_util::shell;
 
 /// An error of this module. No variant holds or prints a secret.
 #[derive(Debug, thiserror::Error)]
@@ -56,9 +57,9 @@ pub enum SealError {
     )]
     NoRecipients,
     #[error(
-        "{} has mode {mode:04o}, so other users can access this private key. Run `chmod 600 {}`",
+        "{} has mode {mode:04o}, so other users can access this private key. Run `{}`",
         path.display(),
-        path.display()
+        shell::command("chmod {} {}", &[&600, &path.display()])
     )]
     NodeKeyExposed { path: PathBuf, mode: u32 },
     /// A private key is not well formed.

@@ -21,6 +21,7 @@ use strongroom_domain::values::ids::{ClusterId, MachineId, NodeId};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_store::staging::Staging;
 use strongroom_util::error::chain;
+use strongroom_util::shell;
 
 use super::{ServerError, credential, load_tls, member};
 use crate::backup::{self, BackupContents, BackupError, FirstMember};
@@ -119,8 +120,8 @@ async fn plan_restore(
             let how = match config.tls.is_from_cluster() {
                 true => "with `strongroom join`".to_owned(),
                 false => format!(
-                    "start this node empty, and run `strongroom member add {}` there",
-                    config.advertise.peer
+                    "start this node empty, and run `{}` there",
+                    shell::command("strongroom member add {}", &[&config.advertise.peer])
                 ),
             };
             rivals.push(format!(

@@ -26,6 +26,7 @@ use strongroom_protocol::proto::latest::{
 };
 use strongroom_protocol::proto::salvage_answer::Answer;
 use strongroom_protocol::proto::{self, SalvageAnswer, SalvageRequest, SalvageResponse};
+use strongroom_protocol::wording;
 use strongroom_store::view::View;
 use tokio::time::Instant;
 
@@ -96,7 +97,7 @@ impl Service {
                 SalvageOutcome::Kept => (ChangeOutcome::Kept, String::new()),
                 SalvageOutcome::KnownBefore => (ChangeOutcome::Known, String::new()),
                 SalvageOutcome::Differs => (ChangeOutcome::NeedsAPerson, String::new()),
-                SalvageOutcome::Refused(refusal) => (ChangeOutcome::Refused, refusal.message()),
+                SalvageOutcome::Refused(refusal) => (ChangeOutcome::Refused, wording::message(&refusal)),
             };
             ChangeAnswer { outcome: outcome.into(), reason }
         };

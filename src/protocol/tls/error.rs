@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustls::{AlertDescription, CertificateError};
 use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, NodeId, Role};
 use strongroom_util::error::{causes, without_number};
+use strongroom_util::shell;
 
 use super::calendar;
 
@@ -54,8 +55,8 @@ pub enum TlsError {
     /// A field of a request is not well formed.
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    #[error("{} has mode {mode:04o}, so other users can access this private key. Run `chmod 600 {}`",
-        path.display(), path.display())]
+    #[error("{} has mode {mode:04o}, so other users can access this private key. Run `{}`",
+        path.display(), shell::command("chmod {} {}", &[&600, &path.display()]))]
     KeyExposed { path: PathBuf, mode: u32 },
     #[error("{} is not the private key of the certificate in {}. Use the key and the certificate that were \
          issued together", key.display(), certificate.display())]
@@ -74,8 +75,9 @@ pub enum TlsError {
     NotRenewable(String),
     #[error(
         "the trust bundle {} does not contain this CA. First add the CA to the bundle of every node and \
-         client, with `strongroom cert trust --bundle {} --add {}`",
-        path.display(), path.display(), authority.display()
+         client, with `{}`",
+        path.display(),
+        shell::command("strongroom cert trust --bundle {} --add {}", &[&path.display(), &authority.display()])
     )]
     NotTrusted { path: PathBuf, authority: PathBuf },
     /// Our own certificate cannot be used.

@@ -3,5 +3,6 @@
 mod demo;
 mod failures;
 mod healthy;
+mod pasting;
 
 use strongroom_testing as common;

@@ -18,7 +18,7 @@ fn map(source: &Path) -> Vec<String> {
 }
 
 /// The files of a module, but for those that only tests use.
-fn files(path: PathBuf) -> Vec<PathBuf> {
+pub(super) fn files(path: PathBuf) -> Vec<PathBuf> {
     let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
     if name == "tests" || name == "in_process" {
         return Vec::new();
@@ -105,7 +105,7 @@ fn check_layers(folder: &str, root: &str) {
 }
 
 /// The code of `files`, without comments and inline tests.
-fn code_of(files: &[PathBuf]) -> String {
+pub(super) fn code_of(files: &[PathBuf]) -> String {
     let text = |path| code(&fs::read_to_string(path).expect("a source")).collect::<Vec<_>>().join("\n");
     files.iter().map(text).collect()
 }

@@ -9,6 +9,7 @@ use strongroom_protocol::proto::StatusResponse;
 use strongroom_store::directory::DataDir;
 use strongroom_store::staging::Staging;
 use strongroom_store::{StoreError, aside};
+use strongroom_util::shell;
 
 use super::{Order, Outcome, State};
 use crate::cli::host::handover::Handover;
@@ -66,8 +67,8 @@ impl Configured {
         if is_own && outcome.still_running.len() > outcome.members / 2 {
             outcome.objections.push(format!(
                 "a majority of the nodes is still running, so no restore is needed. Replace this node \
-                 instead: run `strongroom member invite --replace {}` on another host",
-                config.node_id
+                 instead: run `{}` on another host",
+                shell::command("strongroom member invite --replace {}", &[&config.node_id])
             ));
         }
         let kept = self.kept();

@@ -12,6 +12,7 @@ use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_node::server::load_tls;
 use strongroom_protocol::tls::fingerprint;
 use strongroom_store::aside;
+use strongroom_util::shell;
 use tokio::time::Instant;
 
 use super::Order;
@@ -19,7 +20,7 @@ use crate::cli::host::health;
 use crate::cli::host::node_config::{INSTALLED_CONFIG, client_of, local_api};
 use crate::cli::host::setup::{has_systemd, invite_nodes, systemd, while_running};
 use crate::cli::host::unseal::uses_tpm;
-use crate::cli::output::{facts, line, minute_of, shell_word, wrapped};
+use crate::cli::output::{facts, line, minute_of, wrapped};
 use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
 
 /// Longest wait for the new node to serve or to pause.
@@ -286,12 +287,12 @@ impl Outcome {
 
     /// What to do next, each with its command if it has one.
     fn steps(&self) -> Vec<(String, String)> {
-        let (mut steps, access, config) = (Vec::new(), &self.access, shell_word(&self.config));
+        let (mut steps, access, config) = (Vec::new(), &self.access, self.config.display());
         let mut step = |text: &str, command: String| steps.push((text.to_owned(), command));
         if !self.is_service {
             step(
                 "Start the node, or restart it if it is running:",
-                format!("strongroom server --config {config}"),
+                shell::command("strongroom server --config {}", &[&config]),
             );
         }
         if self.origin == "unsealed" {
@@ -301,7 +302,10 @@ impl Outcome {
             );
             return steps;
         }
-        let as_node = if self.is_service { "--as-node".to_owned() } else { format!("--as-node {config}") };
+        let as_node = |command: &str| match self.is_service {
+            true => format!("{command} --as-node"),
+            false => format!("{command} {}", shell::command("--as-node {}", &[&config])),
+        };
         if self.origin == "copied" {
             step(
                 "Check that the copy can decrypt a key, with a key ID from `strongroom find`:",
@@ -321,20 +325,21 @@ impl Outcome {
             } else if access.join_token.is_empty() {
                 step(
                     "Once the node is running, invite two more hosts:",
-                    format!("strongroom member invite --nodes 2 {as_node}"),
+                    as_node("strongroom member invite --nodes 2"),
                 );
             } else {
                 let until = minute_of(&access.join_token_expires_at);
-                let dir = if self.is_service { "" } else { " --dir DIR" };
+                let join =
+                    if self.is_service { "strongroom join {}" } else { "strongroom join --dir DIR {}" };
                 step(
                     &format!("Run this on two more hosts, before {until}. Keep the token secret."),
-                    format!("strongroom join{dir} {}", access.join_token),
+                    shell::command(join, &[&access.join_token]),
                 );
             }
             for disk in BTreeSet::from_iter(&self.to_salvage) {
                 step(
                     "Recover the keys and changes that only this old data has:",
-                    format!("strongroom salvage {} --identity - --apply", shell_word(disk)),
+                    shell::command("strongroom salvage {} --identity - --apply", &[&disk.display()]),
                 );
             }
             step(AFTER_A_RESTORE, String::new());
@@ -345,10 +350,9 @@ impl Outcome {
         if let Some(link) = &access.sign_in_link {
             step("Sign in to the portal:", link.clone());
         } else if access.admin.is_empty() && !self.has_own_ca {
-            let roles = "operator,officer,auditor,importer";
             step(
                 "If no administrator is left, invite one:",
-                format!("strongroom access invite NAME --role {roles} {as_node}"),
+                as_node("strongroom access invite NAME --role operator,officer,auditor,importer"),
             );
         }
         steps

@@ -24,11 +24,11 @@ use strongroom_store::aside;
 use strongroom_store::directory::DataDir;
 use strongroom_store::staging::discard;
 use strongroom_util::error::chain;
+use strongroom_util::shell;
 
 use super::settings::Addresses;
 use super::systemd;
 use crate::cli::host::tpm::SEALED_IDENTITY;
-use crate::cli::output::shell_word;
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Exit, Failure};
 
@@ -131,7 +131,7 @@ impl Host {
 
     /// The command that starts the node.
     pub(super) fn start_command(&self) -> String {
-        format!("strongroom server --config {}", shell_word(&self.config_path()))
+        shell::command("strongroom server --config {}", &[&self.config_path().display()])
     }
 
     /// The configuration of the node that this host has already.
@@ -170,7 +170,7 @@ impl Host {
     pub(super) fn how_to_clear(&self) -> String {
         let mut paths = vec![self.config_path(), self.data_dir()];
         paths.extend(self.leftovers());
-        let paths: Vec<_> = paths.iter().map(|path| shell_word(path)).collect();
+        let paths: Vec<_> = paths.iter().map(|path| shell::word(path.display())).collect();
         format!("stop the old node, and move these to another place: {}", paths.join(" "))
     }
 

@@ -17,12 +17,13 @@ use strongroom_node::server::{Server, StopSignals};
 use strongroom_node::service::sessions::LINK_LIFETIME_MS;
 use strongroom_protocol::proto::{Directory, Invitation, InviteRequest, StatusResponse};
 use strongroom_protocol::tls::{Tls, TlsPaths, Token, fingerprint};
+use strongroom_util::shell;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::host::{Host, Work, conflict};
 use crate::cli::host::node_config::{client_of, local_api};
-use crate::cli::output::{facts, minute_of, shell_word, wrapped};
+use crate::cli::output::{facts, minute_of, wrapped};
 use crate::cli::{Exit, Failure, Global, profile, system};
 
 /// With this many nodes, the cluster tolerates one failure.
@@ -297,7 +298,7 @@ impl Welcome {
         ];
         let program = match (host.is_service, std::env::var_os("SUDO_USER")) {
             _ if system::default_profile().as_ref() != Some(&self.profile) => {
-                format!("strongroom --profile {}", shell_word(&self.profile))
+                shell::command("strongroom --profile {}", &[&self.profile.display()])
             }
             (true, Some(_)) => "sudo strongroom".to_owned(),
             _ => "strongroom".to_owned(),
@@ -307,7 +308,7 @@ impl Welcome {
             .unwrap_or_default();
         let safe =
             format!("Keep the fingerprint of the CA with the offline identity: a restore needs both.{file}");
-        let dir = if host.is_service { "" } else { " --dir DIR" };
+        let join = if host.is_service { "strongroom join {}" } else { "strongroom join --dir DIR {}" };
         let minutes = LINK_LIFETIME_MS / 60_000;
         let steps = [
             Some((safe, None)),
@@ -315,8 +316,10 @@ impl Welcome {
                 .then(|| ("Start the node, unless it is running:".to_owned(), Some(host.start_command()))),
             admin.is_empty().then(|| {
                 let roles = ADMINISTRATOR_ROLES.map(Role::as_str).join(",");
-                let config = shell_word(&self.config);
-                let command = format!("strongroom access invite NAME --role {roles} --as-node {config}");
+                let command = shell::command(
+                    "strongroom access invite NAME --role {} --as-node {}",
+                    &[&roles, &self.config.display()],
+                );
                 ("If no administrator is left, invite one as root on this host:".to_owned(), Some(command))
             }),
             self.to_approve.as_ref().map(|id| {
@@ -337,7 +340,7 @@ impl Welcome {
                 let hosts = if self.missing_nodes == 1 { "one more host" } else { "two more hosts" };
                 let until = minute_of(join_token_expires_at);
                 let text = format!("Run this on {hosts}, before {until}. Keep the token secret.");
-                (text, Some(format!("strongroom join{dir} {join_token}")))
+                (text, Some(shell::command(join, &[join_token])))
             }),
             match &self.sign_in_link {
                 Some(link) => Some((

@@ -18,6 +18,7 @@ use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_protocol::proto::peer::{AnnounceResponse, Announcement};
 use strongroom_protocol::proto::status_text;
 use strongroom_util::mutex::lock;
+use strongroom_util::shell;
 use tokio::time::Instant;
 use tonic::Code;
 
@@ -218,7 +219,8 @@ impl Membership {
             objection = Some(format!(
                 "node {id} advertises the API address {api_address}, but node {own} cannot reach it there \
                  ({why}), so clients are still sent to {kept}. Check its setting advertise.api. If only \
-                 clients can reach the new address, confirm it with `strongroom member add {peer_address}`"
+                 clients can reach the new address, confirm it with `{}`",
+                shell::command("strongroom member add {}", &[&peer_address])
             ));
             api_address.clone_from(kept);
         }

@@ -27,6 +27,7 @@ use strongroom_protocol::proto::latest::{
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
     ShowPersonRequest,
 };
+use strongroom_util::shell;
 
 use super::authz::Caller;
 use super::corrections::CORRECTIONS;
@@ -290,7 +291,8 @@ impl Service {
                 "device",
                 format!(
                     "The device ID is too short. Give at least its first {DEVICE_ID_MIN_CHARS} \
-                     characters, as `strongroom machine show {machine}` lists them."
+                     characters, as `{}` lists them.",
+                    shell::command("strongroom machine show {}", &[&machine])
                 ),
             )
             .into());
@@ -298,8 +300,8 @@ impl Service {
         let ids = devices.iter().map(|(id, _)| *id);
         match ids.filter(|id| id.to_string().starts_with(&typed)).collect::<Vec<_>>().as_slice() {
             [] => Err(ServiceError::not_found(format!(
-                "no device with this ID has checked in as {machine}. To list its devices, run `strongroom \
-                 machine show {machine}`"
+                "no device with this ID has checked in as {machine}. To list its devices, run `{}`",
+                shell::command("strongroom machine show {}", &[&machine])
             ))),
             [only] => Ok(Some(*only)),
             several => Err(one_of("device", several)),
@@ -355,8 +357,9 @@ fn only_unproved(
         several => ("several unverified devices", several.iter().map(ToString::to_string).collect()),
     };
     let why = format!(
-        "The computer {machine} has {count}. Enter one of these device IDs: {}. Each is one installation of the agent. To see when each first appeared, run `strongroom machine show {machine}`.",
-        candidates.join(", ")
+        "The computer {machine} has {count}. Enter one of these device IDs: {}. Each is one installation of the agent. To see when each first appeared, run `{}`.",
+        candidates.join(", "),
+        shell::command("strongroom machine show {}", &[&machine])
     );
     Err(Invalid::new("device", why).into())
 }

@@ -22,6 +22,7 @@ use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::latest::{
     self as proto, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse, WaitingUsers,
 };
+use strongroom_protocol::wording;
 use strongroom_store::view::View;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -270,7 +271,7 @@ fn answer(machine: String, outcome: UploadOutcome) -> proto::UploadOutcome {
     let (merged, rotation_owed_since) = match outcome {
         UploadOutcome::Taken { merged, rotation_owed_since } => (merged, rotation_owed_since),
         UploadOutcome::Refused(refusal) => {
-            let error = refusal.message();
+            let error = wording::message(&refusal);
             let field = if let Refusal::Invalid(invalid) = refusal { invalid.field } else { String::new() };
             let outcome = "refused".to_owned();
             return proto::UploadOutcome { machine, outcome, field, error, ..Default::default() };

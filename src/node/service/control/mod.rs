@@ -28,6 +28,7 @@ use strongroom_protocol::proto::latest::{
     ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest, ShowRequestRequest,
     ShowRequestResponse, TwoPersonControl, WithdrawInvitationRequest,
 };
+use strongroom_util::shell;
 
 use super::authz::Caller;
 use super::error::unexpected;
@@ -281,8 +282,8 @@ fn advice<R: Rows>(rows: &R) -> Result<Vec<String>, StateError> {
     advice.extend(names.into_iter().map(|name| {
         format!(
             "the initial profile {name}, which `setup` created on the first host, still works. When every \
-             administrator has a personal profile, run `strongroom access revoke {name}`, which revokes \
-             all profiles with that name"
+             administrator has a personal profile, run `{}`, which revokes all profiles with that name",
+            shell::command("strongroom access revoke {}", &[&name])
         )
     }));
     Ok(advice)

@@ -12,6 +12,7 @@ use strongroom_domain::state::StateError;
 use strongroom_domain::values::ids::{Invalid, NodeId, RequestId};
 use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::RefusedRecord;
+use strongroom_protocol::wording;
 use strongroom_store::StoreError;
 use strongroom_util::error::chain;
 
@@ -183,9 +184,9 @@ impl ServiceError {
                             "ask an approver to run `strongroom approval grant {request}`, then run the \
                              same command again"
                         );
-                        waits_for(request, refusal.message(), &hint)
+                        waits_for(request, wording::message(&refusal), &hint)
                     }
-                    _ => Self::denied(denial.cause(), refusal.message()),
+                    _ => Self::denied(denial.cause(), wording::message(&refusal)),
                 };
                 denied.0.denial = Some(denial);
                 denied
@@ -198,7 +199,7 @@ impl ServiceError {
 /// A denial up to level 12, or from a journal, has its cause only in its text.
 impl From<Refusal> for ServiceError {
     fn from(refusal: Refusal) -> Self {
-        let message = refusal.message();
+        let message = wording::message(&refusal);
         match refusal {
             Refusal::Conflict(_) => Self::already_exists(message),
             Refusal::Denied(stored) => Self::denied(DenialCause::of(&stored), message),

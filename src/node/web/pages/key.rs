@@ -252,7 +252,8 @@ impl KeyPage<'_> {
 
     fn file_name(&self, extension: &str) -> String {
         let machine = self.key.machine.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-        format!("{machine}-{}.{extension}", self.v.short(&self.key.key_id))
+        // A command would take a leading hyphen for an option.
+        format!("{machine}-{}.{extension}", self.v.short(&self.key.key_id)).trim_start_matches('-').to_owned()
     }
 
     fn file(&self, extension: &str, content: Bytes) -> Response {

@@ -18,6 +18,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::values::ids::{Identity, KeyId};
 use strongroom_domain::values::sealed::{package_bytes, sealed_bytes};
+use strongroom_protocol::wording;
 use strongroom_store::view::Transaction;
 
 use crate::raft::consensus::Consensus;
@@ -101,6 +102,7 @@ impl Consensus {
                         SalvageOutcome::KnownBefore => {}
                         SalvageOutcome::Differs => must_repeat = true,
                         SalvageOutcome::Refused(refusal) => {
+                            let refusal = wording::message(&refusal);
                             tracing::error!(%key_id, %refusal, "the cluster refuses a key that it had lost");
                             tally.left += 1;
                         }
@@ -176,10 +178,12 @@ impl Consensus {
                     SalvageOutcome::Kept => tally.returned += 1,
                     SalvageOutcome::KnownBefore => {}
                     SalvageOutcome::Differs => {
-                        tracing::error!(kind, about, to_do = change.advice(), "a lost change needs a person");
+                        let to_do = wording::with_quoted_commands(&change.advice());
+                        tracing::error!(kind, about, to_do, "a lost change needs a person");
                         tally.open += 1;
                     }
                     SalvageOutcome::Refused(refusal) => {
+                        let refusal = wording::message(&refusal);
                         tracing::error!(kind, about, %refusal, "the cluster refuses a change that it had lost");
                         tally.left += 1;
                     }

@@ -6,6 +6,7 @@ use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::latest::Reason;
 use strongroom_domain::values::ids::{Identity, Role, Timestamp};
+use strongroom_protocol::wording;
 
 use super::settings::settings_of;
 use super::{answer, or_problem};
@@ -108,6 +109,7 @@ fn add_details(name: &str, value: &Value, details: &mut Vec<(String, String)>) {
                 .iter()
                 .for_each(|(field, value)| add_details(inner(field).trim_start(), value, details));
         }
+        Value::String(stored) if matches!(name, "denied" | "to do") => wording::with_quoted_commands(stored),
         Value::String(identity) if last == "by" => words::who(identity),
         Value::Number(time) if ["at", "since", "until"].contains(&last) => {
             Timestamp(time.as_u64().unwrap_or(0)).to_string()

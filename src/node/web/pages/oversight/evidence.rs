@@ -10,6 +10,7 @@ use strongroom_domain::latest::FindingKind;
 use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::proto::latest::AuditLine;
 use strongroom_protocol::signed::evidence::EvidenceFile;
+use strongroom_util::shell;
 
 use super::audit::PolicyChange;
 use super::{answer, or_problem};
@@ -87,7 +88,7 @@ impl<'a> ShownEvidence<'a> {
     }
 
     fn command(&self) -> String {
-        format!("strongroom audit verify {} --ca ca.crt", self.file_name())
+        shell::command("strongroom audit verify {} --ca ca.crt", &[&self.file_name()])
     }
 
     /// Each status with its number of computers, and their share.

@@ -7,9 +7,10 @@ use strongroom_domain::latest::{Cause, Problem};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::latest::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
+use strongroom_util::shell;
 
 use super::assignments::AssignmentRow;
-use super::{answer, confirm, or_problem, shell_word};
+use super::{answer, confirm, or_problem};
 use crate::service::ServiceError;
 use crate::web::oversight::audit::{self, TrailAnswer};
 use crate::web::oversight::machine::{self, KeptKeyAnswer, MachineAnswer, VolumeAnswer};
@@ -312,19 +313,20 @@ impl MachinePage<'_> {
         else {
             return Vec::new();
         };
-        let (name, disk) = (
-            shell_word(machine.summary.machine.as_str()).unwrap_or("NAME"),
-            shell_word(volume).unwrap_or("DISK"),
-        );
+        // These commands may be pasted into any shell, and no form of a double quote is safe in all of them.
+        let disk = if volume.contains('"') { "DISK" } else { volume };
+        let is_letter = matches!(volume.as_bytes(), [letter, b':'] if letter.is_ascii_alphabetic());
+        let drive = if is_letter { volume } else { "DISK" };
         let store = |kind| {
-            (
-                self.v.t("machine.rescue_store"),
-                format!("strongroom escrow --machine {name} --volume {disk} --kind {kind}"),
-            )
+            let escrow = shell::command(
+                "strongroom escrow --machine {} --volume {}",
+                &[&machine.summary.machine, &disk],
+            );
+            (self.v.t("machine.rescue_store"), format!("{escrow} --kind {kind}"))
         };
         match volume {
             _ if volume.ends_with(':') => vec![
-                (self.v.t("machine.rescue_windows"), format!("manage-bde -protectors -get {disk}")),
+                (self.v.t("machine.rescue_windows"), format!("manage-bde -protectors -get {drive}")),
                 store("bitlocker-password --key-id ID"),
             ],
             _ if volume.starts_with("luks-") => {

@@ -174,9 +174,3 @@ fn or_problem<T>(result: Result<T, ServiceError>) -> Result<Result<T, ServiceErr
 fn answer(page: &dyn DynTemplate, problem: Option<&ServiceError>) -> PageResult {
     Ok(problem.into_iter().fold(render(page)?, failed))
 }
-
-/// `text` as one word of a command. Devices choose their names, and people paste these commands.
-fn shell_word(text: &str) -> Option<&str> {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/:._-".contains(letter);
-    Some(text).filter(|text| text.chars().all(is_plain) && !text.starts_with('-'))
-}
