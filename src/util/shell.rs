@@ -80,14 +80,20 @@ fn windows_word(text: &str) -> String {
     if text.contains(|letter: char| letter.is_control() || "\"`\u{201c}\u{201d}\u{201e}".contains(letter)) {
         return PLACEHOLDER.to_owned();
     }
-    // Backslashes before a quote are halved when the program reads its arguments.
-    let quoted = |piece: &str| format!("\"{piece}{}\"", &piece[piece.trim_end_matches('\\').len()..]);
-    if !text.contains(SIGNS) {
-        return quoted(text);
+    if !text.contains(SIGNS) && !text.ends_with('\\') {
+        return format!("\"{text}\"");
     }
     // PowerShell ends an argument at the first closing quote, unless the argument begins without one.
-    let start = text.find(|letter: char| !letter.is_alphanumeric()).unwrap_or_default();
-    let (start, rest) = text.split_at(start);
+    let length = text.find(|letter: char| !letter.is_alphanumeric() && !SYMBOLS.contains(letter));
+    let (start, rest) = text.split_at(text[..length.unwrap_or_default()].trim_end_matches('\\').len());
+    if text.starts_with('-') || (matches!(start, "" | ".") && !text.starts_with(SIGNS)) {
+        return PLACEHOLDER.to_owned();
+    }
+    // A backslash would escape the closing quote, so it stays outside too.
+    let quoted = |piece: &str| {
+        let (inner, backslashes) = piece.split_at(piece.trim_end_matches('\\').len());
+        format!("\"{inner}\"{backslashes}")
+    };
     let mut pieces = rest.split(SIGNS);
     let first = pieces.next().filter(|piece| !piece.is_empty()).map(quoted).unwrap_or_default();
     let others = rest.matches(SIGNS).zip(pieces).map(|(sign, piece)| sign.to_owned() + &quoted(piece));
@@ -133,13 +139,15 @@ mod tests {
     fn windows_expands_no_variable() {
         for (text, word) in [
             (r"CORP\ada", r"CORP\ada"),
-            (r"C:\my keys\", r#""C:\my keys\\""#),
+            (r"C:\my keys\", r#"C:\my" keys"\"#),
+            (r"\\host\c$\keys", r#"\\host\c$"\keys""#),
             ("TEST$LAB", r#"TEST$"LAB""#),
             ("A&B$(C)", r#"A"&B"$"(C)""#),
             ("$$", r#"$""$"""#),
             ("A%OS%", r#"A%"OS"%"""#),
             ("a\"&b", PLACEHOLDER),
             ("a`", PLACEHOLDER),
+            ("&A$B", PLACEHOLDER),
         ] {
             assert_eq!(windows_word(text), word);
         }
