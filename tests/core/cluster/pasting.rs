@@ -8,7 +8,7 @@ use crate::common::steps::done;
 use crate::common::*;
 
 const NAMES: [&str; 8] =
-    ["TEST&LAB-1", "TEST$LAB", "TEST-O'NEIL", "COPY(2)", "#1", "~{A}^!%", "A$(B)&'C", "-LAB"];
+    ["TEST&LAB-1", "TEST$LAB", "TEST-O'NEIL", "COPY(2)", "#LAB1", "~{LAB2}^!%", "A$(B)&'C", "-LAB3"];
 
 /// The arguments that the program gets when `line` is pasted into `sh`.
 fn pasted(line: &str) -> Vec<String> {
@@ -62,7 +62,7 @@ async fn the_command_in_a_refusal_merges_computers_whose_names_look_like_options
 async fn the_commands_of_machine_show_name_the_right_computers() {
     let test = one_node().await;
     escrow(&test, "DISK&ONE", deposit(1)).await;
-    escrow(&test, "COPY(2)", deposit(1)).await;
+    escrow(&test, "COPY(2)", Deposit { key_id: Some(key(2)), ..deposit(1) }).await;
     let shown = as_officer(&test, &["machine", "show", "DISK&ONE", "--output", "table"]);
     let text = String::from_utf8(shown.stdout).expect("text");
     let commands = Vec::from_iter(text.lines().filter(|line| line.starts_with("  strongroom ")).map(pasted));

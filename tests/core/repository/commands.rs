@@ -16,7 +16,7 @@ fn unquoted(code: &str) -> Vec<String> {
         let before = &code[..start];
         // A literal that is no format string is a template for `shell::command`.
         let is_formatted = before.strip_suffix('"').is_some_and(|call| call.trim_end().ends_with("!("));
-        let is_in_text = ["`", "\\n  ", ": "].iter().any(|opening| before.ends_with(opening));
+        let is_in_text = ["`", "\\n  ", ": ", "sudo "].iter().any(|opening| before.ends_with(opening));
         code[start..].split(['`', '"', '\\']).next().filter(|_| is_formatted || is_in_text)
     });
     let has_value = |command: &&str| {
