@@ -12,7 +12,7 @@ use strongroom_domain::machines::reported::facts::VOLUMES_MAX;
 use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
 use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
-use strongroom_util::private_file;
+use strongroom_util::{private_file, shell};
 use uuid::Uuid;
 
 use super::bitlocker::BitLockerVolume;
@@ -257,16 +257,17 @@ impl AgentState {
         let mut present = self.volumes.iter().filter(|volume| !volume.is_absent);
         let (device, other) =
             present.find_map(|volume| Some((volume.device.display(), volume.other_keys.first()?)))?;
+        let command = shell::command("strongroom agent remove-other-keys {}", &[&device]);
         if other.owner.is_empty() {
             return Some(format!(
                 "{device} opens with key {:.8}, which the cluster refuses for this computer. If the disk \
-                 was cloned or moved permanently, run `strongroom agent remove-other-keys {device}`",
+                 was cloned or moved permanently, run `{command}`",
                 other.key_id.to_string()
             ));
         }
         Some(format!(
             "{device} also opens with key {:.8} of the computer {}. Unless both computers use this disk, \
-             run `sudo strongroom agent remove-other-keys {device}`",
+             run `sudo {command}`",
             other.key_id.to_string(),
             other.owner
         ))

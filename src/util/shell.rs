@@ -71,7 +71,7 @@ fn posix_word(text: &str) -> String {
 /// Both have double quotes, but PowerShell expands `$NAME` in them, and the Command Prompt `%NAME%`. Neither does so if a
 /// quote follows the sign, so these signs stay outside: `TEST$"LAB"`.
 fn windows_word(text: &str) -> String {
-    const SYMBOLS: &str = r"\/._-+:";
+    const SYMBOLS: &str = r"\/._-+:?";
     const SIGNS: [char; 2] = ['$', '%'];
     if is_bare(text, SYMBOLS) {
         return text.to_owned();
@@ -141,6 +141,7 @@ mod tests {
             (r"CORP\ada", r"CORP\ada"),
             (r"C:\my keys\", r#"C:\my" keys"\"#),
             (r"\\host\c$\keys", r#"\\host\c$"\keys""#),
+            (r"\\?\Volume{1}\", r#"\\?\Volume"{1}"\"#),
             ("TEST$LAB", r#"TEST$"LAB""#),
             ("A&B$(C)", r#"A"&B"$"(C)""#),
             ("$$", r#"$""$"""#),

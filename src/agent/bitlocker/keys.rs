@@ -14,6 +14,7 @@ use strongroom_domain::values::ids::{KeyId, Timestamp};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_util::shell;
 
 use super::codes::CallError;
 use super::state::elapsed;
@@ -152,13 +153,11 @@ impl<C: Cluster> VolumeWork<'_, C> {
                 .into());
         }
         if self.facts.passwords().len() >= PASSWORDS_MAX {
-            let Drive { letter, id, .. } = &self.volume.drive;
-            // PowerShell would take the braces of an unquoted path for a script block.
-            let drive = letter.clone().unwrap_or_else(|| format!("'{}'", volume_path(*id)));
             let why = format!(
                 "the drive has reached the limit of {PASSWORDS_MAX} recovery passwords. List them with \
-                 `manage-bde -protectors -get {drive}`, and remove an old one with `manage-bde -protectors \
-                 -delete {drive} -id ID`. Keep the one that `strongroom agent status` shows"
+                 `{}`, and remove an old one with `{}`. Keep the one that `strongroom agent status` shows",
+                self.manage_bde("manage-bde -protectors -get {}"),
+                self.manage_bde("manage-bde -protectors -delete {} -id ID")
             );
             return Err(NeedsPerson.because(why).into());
         }
@@ -312,5 +311,16 @@ impl<C: Cluster> VolumeWork<'_, C> {
 
     pub fn drive_name(&self) -> &str {
         self.volume.drive.letter.as_deref().unwrap_or("a drive without a letter")
+    }
+
+    /// The command that orders the encryption of this drive.
+    pub fn encrypt_command(&self) -> String {
+        shell::command("strongroom agent encrypt {}", &[&self.state.volumes[self.index].device.display()])
+    }
+
+    /// `template` with the name that Windows has for this drive.
+    pub fn manage_bde(&self, template: &str) -> String {
+        let Drive { letter, id, .. } = &self.volume.drive;
+        shell::command(template, &[&letter.clone().unwrap_or_else(|| volume_path(*id))])
     }
 }

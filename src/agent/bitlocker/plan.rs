@@ -121,8 +121,8 @@ impl<C: Cluster> VolumeWork<'_, C> {
         }
         let why = format!(
             "this computer is a virtual machine, so the agent turns BitLocker on only if an administrator \
-             asks for it. Run `strongroom agent encrypt {}` on the computer, or give it an exemption",
-            self.drive_name()
+             asks for it. Run `{}` on the computer, or give it an exemption",
+            self.encrypt_command()
         );
         Err(NeedsPerson.because(why).into())
     }
@@ -141,11 +141,11 @@ impl<C: Cluster> VolumeWork<'_, C> {
         } else if stored.hardware_test == HardwareTest::Failed && !stored.is_ordered {
             let cause =
                 cause(self.facts.hardware_test.1).map(|cause| format!(" ({cause})")).unwrap_or_default();
-            let drive = self.drive_name();
             format!(
                 "the computer has failed BitLocker's hardware test{cause}. If the cause is not clear, check \
-                 the TPM in `tpm.msc` and the BitLocker-API event log. When it is fixed, run `strongroom \
-                 agent encrypt {drive}` to repeat the test"
+                 the TPM in `tpm.msc` and the BitLocker-API event log. When it is fixed, run `{}` to \
+                 repeat the test",
+                self.encrypt_command()
             )
         } else {
             return Ok(());
@@ -234,9 +234,8 @@ impl<C: Cluster> VolumeWork<'_, C> {
         let why = format!(
             "Windows refuses a PIN because this computer has no keyboard at startup, {consequence}. If it \
              can be started with a keyboard, enable the group policy that allows preboot keyboard input on \
-             slates. Otherwise require no PIN for this computer. To ask the user again, run `strongroom \
-             agent encrypt {}`",
-            self.drive_name()
+             slates. Otherwise require no PIN for this computer. To ask the user again, run `{}`",
+            self.encrypt_command()
         );
         NeedsPerson.because(why).into()
     }
@@ -244,17 +243,17 @@ impl<C: Cluster> VolumeWork<'_, C> {
     /// Plans for a volume that starts only with a key file. Adding the TPM alone would bypass a USB key. But a key file
     /// without the TPM may be just a saved recovery key, so an order can add the TPM in that case.
     fn plan_beside_key_file(&self) -> Result<Option<Unlock>, WorkError> {
-        let drive = self.drive_name();
         let otherwise = match (self.facts.has(&WITH_TPM), self.stored().is_ordered) {
             (true, _) => String::new(),
             (false, true) => return Ok(Some(Unlock::Tpm)),
             (false, false) => {
-                format!(". Otherwise run `strongroom agent encrypt {drive}`, which adds a TPM protector")
+                format!(". Otherwise run `{}`, which adds a TPM protector", self.encrypt_command())
             }
         };
         let why = format!(
             "with BitLocker on, the computer starts only with a key file. If the user has that key on a \
-             USB drive for daily use, run `manage-bde -protectors -enable {drive}`{otherwise}"
+             USB drive for daily use, run `{}`{otherwise}",
+            self.manage_bde("manage-bde -protectors -enable {}")
         );
         Err(NeedsPerson.because(why).into())
     }

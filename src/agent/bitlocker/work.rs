@@ -18,7 +18,7 @@ use crate::{AgentError, AgentState, ManagedVolume};
 pub(super) struct VolumeWork<'a, C> {
     pub round: &'a Round<'a, C>,
     pub state: &'a mut AgentState,
-    index: usize,
+    pub index: usize,
     pub volume: Volume<'a>,
     /// Read again after each change.
     pub facts: Facts,

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use rustix::fs::{FallocateFlags, OFlags, fallocate};
 use serde::{Deserialize, Serialize};
+use strongroom_util::shell;
 
 use super::header::{read_part, sha256};
 use super::program;
@@ -88,8 +89,8 @@ impl PlainContent {
                 Some(used) if used <= fits => return Ok(()),
                 Some(_) if kind.starts_with("ext") => format!(
                     "needs 32 MiB of free space after its file system for the LUKS header. Shrink the file \
-                     system with `resize2fs {name} {}M`",
-                    fits / MIB
+                     system with `{}`",
+                    shell::command("resize2fs {} {}", &[&name, &format_args!("{}M", fits / MIB)])
                 ),
                 Some(_) => {
                     "needs 32 MiB of free space after its file system for the LUKS header. Enlarge the \

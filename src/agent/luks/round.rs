@@ -6,6 +6,7 @@ use strongroom_config::AgentSettings;
 use strongroom_domain::latest::{MayChange, Requirements};
 use strongroom_domain::machines::reported::words::VolumeKind;
 use strongroom_domain::values::ids::UserName;
+use strongroom_util::shell;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
@@ -251,8 +252,8 @@ fn register_volume(state: &mut AgentState, device: &Path) -> Result<usize, Agent
     let Some(volume) = volume_on(&device)? else {
         return waiting_order(state, &device).ok_or_else(|| {
             Invalid.because(format!(
-                "{name} is not encrypted. To encrypt it, use `sudo strongroom agent encrypt {name} \
-                 --new-passphrase`"
+                "{name} is not encrypted. To encrypt it, use `{}`",
+                shell::command("sudo strongroom agent encrypt {} --new-passphrase", &[&name])
             ))
         });
     };

@@ -15,6 +15,7 @@ mod unlock;
 use strongroom_domain::latest::MayChange;
 use strongroom_domain::machines::reported::words::{Protector, VolumeKind};
 use strongroom_domain::values::ids::KeyId;
+use strongroom_util::shell;
 use uuid::Uuid;
 
 pub(super) use self::recovery::rule_of;
@@ -269,10 +270,10 @@ impl<'a> VolumeWork<'a> {
     /// The error for a full header. It advises `luksRemoveKey`, which cannot remove the escrowed key by a mistyped number.
     fn lacks_slots(&self, problem: &str) -> AgentError {
         Failed.because(format!(
-            "{problem}. Each passphrase or key of the disk takes one slot. Run `sudo cryptsetup \
-             luksRemoveKey {}` and type a passphrase that nobody needs, which removes only that one. Then \
-             try again. If you know none, see \"Free a LUKS key slot\" in the manual",
-            self.cryptsetup.device.display()
+            "{problem}. Each passphrase or key of the disk takes one slot. Run `{}` and type a passphrase \
+             that nobody needs, which removes only that one. Then try again. If you know none, see \"Free a \
+             LUKS key slot\" in the manual",
+            shell::command("sudo cryptsetup luksRemoveKey {}", &[&self.cryptsetup.device.display()])
         ))
     }
 

@@ -7,6 +7,7 @@ use serde_json::Value;
 use strongroom_dialog::Topic;
 use strongroom_domain::machines::reported::words::Protector;
 use strongroom_domain::values::secret::Secret;
+use strongroom_util::shell;
 
 use super::{VolumeWork, kill_switch};
 use crate::error::AgentError;
@@ -89,7 +90,7 @@ impl VolumeWork<'_> {
                 "the volume is no longer set up to unlock with the TPM, so the agent has nothing to renew. \
                  To set that up again, run `sudo systemd-cryptenroll --tpm2-device=auto --tpm2-pcrs=7{} {}`",
                 if needs_pin { " --tpm2-with-pin=yes" } else { "" },
-                self.cryptsetup.device.display()
+                shell::word(self.cryptsetup.device.display())
             ))
         })?;
         let mut enrolment = Enrolment { registers: registers.clone(), needs_pin, old: Vec::new() };

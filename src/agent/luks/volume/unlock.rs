@@ -8,6 +8,7 @@ use strongroom_dialog::Topic;
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::{SecretKind, canonical};
 use strongroom_domain::values::text::Utf8;
+use strongroom_util::shell;
 use zeroize::Zeroizing;
 
 use super::VolumeWork;
@@ -151,8 +152,8 @@ impl VolumeWork<'_> {
     fn how_to_answer(&self) -> String {
         let answer = if self.volume().encrypt.is_none() { "`strongroom agent answer`, or " } else { "" };
         format!(
-            "Run {answer}`sudo strongroom agent rotate {}` in a terminal or with --unlock-key-file",
-            self.cryptsetup.device.display()
+            "Run {answer}`{}` in a terminal or with --unlock-key-file",
+            shell::command("sudo strongroom agent rotate {}", &[&self.cryptsetup.device.display()])
         )
     }
 }

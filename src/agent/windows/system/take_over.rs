@@ -16,7 +16,7 @@ use schannel::cert_context::CertContext;
 use schannel::cert_store::{CertAdd, CertStore};
 use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::tls::TlsPaths;
-use strongroom_util::mutex;
+use strongroom_util::{mutex, shell};
 
 use super::credentials::{PERSONAL, Stored, reference};
 use super::{block_on, registry, run_program, system_folder};
@@ -90,7 +90,8 @@ fn replace(module: Module, agent: &Agent) -> Result<MachineId, AgentError> {
         tracing::warn!(
             event = events::ORDER_DROPPED,
             "the PowerShell module had a pending request to encrypt {drive}, which was not carried over. To \
-             repeat it, run `strongroom agent encrypt {drive}`"
+             repeat it, run `{}`",
+            shell::command("strongroom agent encrypt {}", &[&drive])
         );
     }
     module.retire(profile).map(|()| machine)
