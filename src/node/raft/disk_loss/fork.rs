@@ -39,7 +39,7 @@ use super::recovering::request_readmission_of;
 use crate::duties::{Failure, report};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
-use crate::raft::maintenance::fetch_snapshot::fetch;
+use crate::raft::network::fetch::fetch;
 use crate::raft::storage::log_store::{position, vote_of};
 use crate::raft::storage::{Storage, StorageOptions};
 use crate::raft::types::{LogId, TypeConfig, Vote};

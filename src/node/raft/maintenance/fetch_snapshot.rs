@@ -1,12 +1,7 @@
-//! Sends snapshots to nodes whose own state is lost or wrong, and fetches them. Snapshots that the leader
-//! sends without being asked are in [`network`](crate::raft::network).
+//! Sends snapshots to nodes whose own state is lost or wrong, and which fetch them.
 //!
-//! Both sides stream the snapshot from file to file, and never hold it in memory. A received snapshot is used
-//! only if its length and hash match the header.
-//!
-//! Neither side can block the other for ever. Each gives up if no chunk moves for a while
-//! (`SEND_STALL_MAX`, `CHUNK_TIMEOUT`), and if the whole transfer is slower than
-//! `TRANSFER_BYTES_PER_SECOND_MIN`. The keepalive of the connection detects a reader that is gone.
+//! A snapshot is streamed from its file, and never held in memory. The transfer is cancelled if its reader stalls or is too
+//! slow. The keepalive of the connection detects a reader that is gone.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,43 +10,29 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use strongroom_domain::values::ids::NodeId;
-use strongroom_protocol::proto::peer::{FetchSnapshotRequest, SnapshotChunk, snapshot_chunk};
+use strongroom_protocol::proto::peer::SnapshotChunk;
 use strongroom_store::policy::space_for_snapshot;
-use strongroom_store::snapshot::{SnapshotFile, Snapshots};
+use strongroom_store::snapshot::SnapshotFile;
 use strongroom_store::{StoreError, format};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::digest_vote::Agreement;
 use super::divergence::Divergence;
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::error::NodeError;
-use crate::raft::network::peers::PeerClient;
+use crate::raft::network::fetch::transfer_limit;
 use crate::raft::network::{OfferHeader, PeerError, file_chunks};
 use crate::raft::storage::Storage;
 
 /// Most snapshots that are sent at the same time. Further nodes are told to ask another node, or
 /// to ask again later.
 const TRANSFERS_MAX: usize = 2;
-/// Longest wait for the header of a snapshot: the peer may have to write a snapshot of its whole state first.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(600);
-/// Longest wait for the next chunk. After that another peer is asked.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest that a reader may take to accept the next chunk. After that another node may use its slot.
 const SEND_STALL_MAX: Duration = Duration::from_secs(30);
 /// Chunks that are read from the file before the reader accepts them.
 const CHUNKS_AHEAD: usize = 1;
-/// The lowest average speed of a transfer, in bytes a second: that of a branch office's line.
-const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
-/// Time that every transfer gets in addition, however small the snapshot is.
-const TRANSFER_GRACE: Duration = Duration::from_secs(60);
-
-/// Longest that the transfer of a snapshot of `bytes` may take.
-fn transfer_limit(bytes: u64) -> Duration {
-    TRANSFER_GRACE + Duration::from_secs(bytes / TRANSFER_BYTES_PER_SECOND_MIN)
-}
-
 /// How long a reader may take.
 #[derive(Debug, Clone, Copy)]
 struct TransferTimeouts {
@@ -173,48 +154,6 @@ impl SnapshotOffers {
     }
 }
 
-/// Asks `peer` for a snapshot that covers `min_index`, and stores it in `snapshots` as a temporary file,
-/// which is removed when it is dropped. The rows are checked later, when the snapshot is loaded.
-///
-/// # Errors
-/// [`PeerError::Transfer`] if the peer refuses, stalls or ends the transfer early. [`NodeError::Store`] if
-/// the length or the hash does not match the header, or the disk is full.
-pub(in crate::raft) async fn fetch(
-    mut peer: PeerClient,
-    snapshots: &Snapshots,
-    min_index: u64,
-) -> Result<SnapshotFile, NodeError> {
-    let failed = |why: String| NodeError::from(PeerError::Transfer(why));
-    let stalled =
-        |limit: Duration| failed(format!("the other node sent nothing for {} seconds", limit.as_secs()));
-    let asked = timeout(HEADER_TIMEOUT, peer.fetch_snapshot(FetchSnapshotRequest { min_index })).await;
-    let asked = asked.map_err(|_| stalled(HEADER_TIMEOUT))?;
-    let mut chunks =
-        asked.map_err(|status| failed(strongroom_protocol::proto::status_text(&status)))?.into_inner();
-    let first = timeout(HEADER_TIMEOUT, chunks.message()).await.map_err(|_| stalled(HEADER_TIMEOUT))?;
-    let first = first.map_err(|status| failed(strongroom_protocol::proto::status_text(&status)))?;
-    let Some(SnapshotChunk { part: Some(snapshot_chunk::Part::Header(header)) }) = first else {
-        return Err(failed("the transfer does not begin with a header".to_owned()));
-    };
-    let header: OfferHeader = format::decode(&header)?;
-    let limit = transfer_limit(header.bytes);
-    let received = async {
-        let mut receiver = snapshots.receive(header.bytes, header.sha256).await?;
-        loop {
-            let chunk = timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(|_| stalled(CHUNK_TIMEOUT))?;
-            match chunk.map_err(|status| failed(strongroom_protocol::proto::status_text(&status)))? {
-                Some(SnapshotChunk { part: Some(snapshot_chunk::Part::Data(data)) }) => {
-                    receiver.write(&data).await?;
-                }
-                Some(_) => return Err(failed("the transfer has a second header".to_owned())),
-                None => return Ok(receiver.finish().await?),
-            }
-        }
-    };
-    let too_slow = |_| failed(format!("the transfer was not complete after {} seconds", limit.as_secs()));
-    timeout(limit, received).await.map_err(too_slow)?
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -222,6 +161,7 @@ mod tests {
     use futures_util::stream;
     use tokio::sync::Semaphore;
     use tokio::task::JoinHandle;
+    use tokio::time::timeout;
 
     use super::*;
 

@@ -7,7 +7,7 @@
 //! | [`degraded_reveals`] | decides reveals without a quorum, and records them later |
 //! | `voter_comparison`, [`digest_vote`], [`divergence`], `repair` | compare the replicas, and repair one that is wrong |
 //! | [`disk_usage`] | measures the disk and memory that this node uses, and keeps disk space in reserve |
-//! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one, and fetches them |
+//! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one |
 //! | `handover` | brings the keys and reveals of a replaced cluster to its successor |
 //! | `index_secrets` | indexes the secrets and the released names that older versions stored |
 //! | `join_machines` | joins machines that older releases stored under several names |

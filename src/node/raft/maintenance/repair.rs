@@ -16,10 +16,10 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::divergence::Divergence;
-use super::fetch_snapshot::fetch;
 use crate::raft::consensus::fatal;
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
+use crate::raft::network::fetch::fetch;
 use crate::raft::storage::state_machine::StateMachine;
 
 /// The pause after the first repair. It doubles with each further one, up to [`REPAIR_PAUSE_MAX`].

@@ -22,13 +22,13 @@ use strongroom_store::snapshot::Snapshots;
 use strongroom_util::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::fetch_snapshot::fetch;
 use crate::metrics::RaftMetrics;
 use crate::raft::StopReason;
 use crate::raft::disk_loss::fork;
 use crate::raft::disk_loss::member_list::MemberList;
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
+use crate::raft::network::fetch::fetch;
 use crate::raft::network::peers::Peers;
 use crate::raft::storage::{Storage, StorageOptions};
 

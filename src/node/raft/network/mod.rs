@@ -4,6 +4,7 @@
 
 pub(super) mod contacts;
 mod error;
+pub(super) mod fetch;
 pub mod link;
 pub mod peers;
 pub(super) mod round_trips;
