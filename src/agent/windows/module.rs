@@ -1,4 +1,4 @@
-//! The files of an installed PowerShell module, which `cluster/windows/Setup.ps1` has written.
+//! The files of an installed PowerShell module, the second Windows agent of releases up to 0.4.0.
 
 use std::fs::File;
 use std::io::{self, Read as _};
