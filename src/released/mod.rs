@@ -1,5 +1,5 @@
 //! The paths of released versions for code that has since been moved or renamed. Each module here is today's module
-//! plus its old names. `tests/released/paths.rs` imports every one of them.
+//! plus its old names.
 #![allow(missing_docs, reason = "each alias names its replacement")]
 
 mod offline;

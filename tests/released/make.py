@@ -3,8 +3,8 @@
 
 usage: make.py STRONGROOM NAME.tar.xz
 
-It also writes NAME.commands, NAME.node.toml and NAME.agent.toml. It needs root, age-keygen, cryptsetup, curl, faketime,
-ip, openssl and unshare, and runs in namespaces of its own. What a new release can store is added in a step here.
+It also writes NAME.node.toml and NAME.agent.toml. It needs root, age-keygen, cryptsetup, curl, faketime, ip, openssl
+and unshare, and runs in namespaces of its own. What a new release can store is added in a step here.
 """
 
 import contextlib
@@ -164,7 +164,7 @@ def main(program: str, archive: str) -> None:
             fill(m)
         with making(program, os.path.join(folder, "own-ca"), scratch) as m:
             own_ca.fill(m)
-    companions.write(m.program, archive.removesuffix(".tar.xz"))
+    companions.write(archive.removesuffix(".tar.xz"))
 
 
 if __name__ == "__main__":

@@ -1,13 +1,12 @@
-"""The files beside an archive: the commands of the release, and the settings that no earlier release has."""
+"""The files beside an archive: the settings that no earlier release has."""
 
 import re
-import sys
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from make_cluster import Making, tool
+from make_cluster import Making
 
 HERE = Path(__file__).resolve().parent
 
@@ -67,7 +66,6 @@ def add_files(m: Making) -> None:
     m.expected["settings"] = dict(flattened(tomllib.loads(NODE)))
 
 
-def write(program: str, name: str) -> None:
-    Path(f"{name}.commands").write_bytes(tool(sys.executable, "-B", str(HERE / "commands.py"), program))
+def write(name: str) -> None:
     Path(f"{name}.node.toml").write_text(NODE, encoding="utf-8")
     Path(f"{name}.agent.toml").write_text(AGENT, encoding="utf-8")

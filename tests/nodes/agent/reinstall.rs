@@ -1,5 +1,5 @@
 //! A computer enrols a second time with the rollout key: after a reinstallation, or with a new key pair on its old disk.
-//! `released::rolling` runs both stories with the agent of 0.2.0.
+//! `released::agent` runs both stories with the agent of 0.4.0.
 
 use std::fs;
 use std::path::PathBuf;

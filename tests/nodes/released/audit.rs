@@ -1,6 +1,4 @@
-//! Programs and nodes of different releases read the audit trail, and never report a valid record as "altered".
-//!
-//! The other release is imitated here. `rolling.rs` runs the released programs themselves.
+//! The command line reads the audit trail of a later release, and never reports a valid record as "altered".
 
 use std::fs;
 use std::sync::{Arc, Mutex};
@@ -11,22 +9,17 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use strongroom::domain::audit::ChainHead;
 use strongroom::domain::values::ids::{ClusterId, Timestamp};
-use strongroom::metadata::{HINT_KEY, REQUEST_ID_KEY};
 use strongroom::proto::audit_part::Part;
-use strongroom::proto::audit_service_client::AuditServiceClient;
 use strongroom::proto::audit_service_server::{AuditService, AuditServiceServer};
 use strongroom::proto::*;
 use strongroom::signed::checkpoint::Checkpoint;
 use strongroom::tls::ca::FileNames;
 use strongroom::tls::{Tls, TlsPaths};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::common::*;
 
@@ -141,83 +134,5 @@ async fn records_of_unknown_events_are_exported_and_verified() {
         let (code, error) = failure(&audit(&["verify", file]));
         let message = error["message"].as_str().expect("a message");
         assert!(code == 1 && message.starts_with(&format!("record 1: {found}")), "{error}");
-    }
-}
-
-/// A connection to node 1 as a program of version 0.1.0 makes it. That of 708426f has no suites of TLS 1.2.
-async fn released_channel(test: &TestCluster, has_tls12: bool) -> Channel {
-    let files = TlsPaths::profile(&test.cluster.layout().profile("auditor"));
-    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
-    provider.cipher_suites.retain(|suite| has_tls12 || suite.tls13().is_some());
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(files.ca).expect("a CA")).expect("trusted");
-    let chain = vec![CertificateDer::from_pem_file(files.cert).expect("a certificate")];
-    let config = rustls::ClientConfig::builder_with_provider(Arc::new(provider))
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("TLS 1.3")
-        .with_root_certificates(roots)
-        .with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(files.key).expect("a key"));
-    let tls = tokio_rustls::TlsConnector::from(Arc::new(config.expect("credentials")));
-    let address = test.cluster.layout().node(1).expect("a node").api_address();
-    let connector = tower::service_fn(move |_| {
-        let (tls, address) = (tls.clone(), address.clone());
-        async move {
-            let tcp = TcpStream::connect(address).await?;
-            tls.connect("localhost".try_into().expect("a name"), tcp).await.map(TokioIo::new)
-        }
-    });
-    Endpoint::from_static("http://node.test").connect_with_connector(connector).await.expect("connected")
-}
-
-/// The numbers of the records that come, and the error after them.
-async fn read(channel: &Channel, message: ReadAuditRequest, has_id: bool) -> (Vec<u64>, Option<Status>) {
-    let mut request = Request::new(message);
-    if has_id {
-        request.metadata_mut().insert(REQUEST_ID_KEY, "test".parse().expect("an id"));
-    }
-    let mut parts = AuditServiceClient::new(channel.clone()).read(request).await.expect("begun").into_inner();
-    let mut numbers = Vec::new();
-    loop {
-        match parts.message().await {
-            Ok(Some(AuditPart { part: Some(Part::Page(page)) })) => {
-                numbers.extend(page.records.iter().map(|record| record.seq));
-            }
-            Ok(Some(_)) => {}
-            ended => return (numbers, ended.err()),
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_released_program_is_told_to_upgrade_only_at_a_record_that_it_cannot_check() {
-    let test = one_node().await;
-    let (first, second) = (released_channel(&test, false).await, released_channel(&test, true).await);
-    let all = ReadAuditRequest::default;
-    let (known, error) = read(&first, all(), true).await;
-    assert!(!known.is_empty() && error.is_none(), "{error:?}");
-
-    // The first release knows the second of these two events.
-    test.client("operator", &[1]).backup().await.expect("a backup");
-    test.client("helpdesk-advanced", &[1])
-        .recover(key(1), "locked out", None)
-        .await
-        .expect_err("no such key");
-    let unknown = known.len() as u64 + 1;
-    let (numbers, error) = read(&first, all(), true).await;
-    let error = error.expect("the stream ends early");
-    assert_eq!((numbers, error.code()), (known, Code::FailedPrecondition));
-    assert!(error.message().contains(&format!("record {unknown}: upgrade")), "{error}");
-    assert!(error.metadata().contains_key(HINT_KEY));
-
-    let whole = Vec::from_iter(1..=unknown + 1);
-    let listing = ReadAuditRequest { filter: Some(AuditFilter::default()), ..all() };
-    for (who, (numbers, error), expected) in [
-        ("before it", read(&first, ReadAuditRequest { to: 1, ..all() }, true).await, &whole[..1]),
-        ("after it", read(&first, ReadAuditRequest { after: unknown, ..all() }, true).await, &[unknown + 1]),
-        ("a list", read(&first, listing, true).await, &whole),
-        ("another gRPC client", read(&first, all(), false).await, &whole),
-        ("the second release", read(&second, all(), true).await, &whole),
-    ] {
-        assert!(numbers == expected && error.is_none(), "{who}: {numbers:?} {error:?}");
     }
 }

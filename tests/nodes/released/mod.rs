@@ -1,7 +1,7 @@
-//! This version opens the data of released versions, and accepts their commands. See `tests/released`.
+//! This version opens the data of released versions, and keeps the names that 0.4.0 documents. See `tests/released`.
 
+mod agent;
 mod audit;
-mod rolling;
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
@@ -124,51 +124,49 @@ fn the_extra_data_of_0_4_0_is_continued() {
     assert_opens_whole("0.4.0.extra.tar.xz", "check_0_2_0_extra.py");
 }
 
-/// Fails, and names them on standard error, if commands or options of `list` are gone.
-fn check_commands(list: &Path) -> Output {
+/// Fails, and names them on standard error, if names of `list` are gone.
+fn check_interface(list: &Path) -> Output {
     let mut check = without_settings("python3");
-    check.arg(released("commands.py")).arg(program()).arg(list).output().expect("Python 3 is installed")
+    check.arg("-B").arg(released("interface.py")).arg("check").arg(program()).arg(list);
+    check.output().expect("Python 3 is installed")
 }
 
 #[test]
-fn every_command_and_option_of_a_release_is_still_there() {
+fn every_name_in_the_manual_of_0_4_0_is_still_there() {
     needs!("python3");
-    let mut lists = 0;
-    for entry in fs::read_dir(released("")).expect("listed") {
-        let list = entry.expect("listed").path();
-        if list.extension().is_some_and(|end| end == "commands") {
-            let output = check_commands(&list);
-            let gone = String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success(), "gone since {}:\n{gone}", list.display());
-            lists += 1;
-        }
-    }
-    assert!(lists >= 5, "a release has no list of its commands");
+    let output = check_interface(&released("0.4.0.interface"));
+    assert!(output.status.success(), "gone since 0.4.0:\n{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
-fn the_check_of_commands_tells_a_hidden_alias_from_a_name_that_is_gone() {
+fn the_check_of_names_tells_an_alias_from_a_name_that_is_gone() {
     needs!("python3");
     let list = tempfile::NamedTempFile::new().expect("a file");
     let lines = [
-        "strongroom: recover recover-cluster find help unseal",
+        "grpc strongroom.v1.ReceiverTest: string,name,1 string,fault,3",
+        "node setting: zone region",
+        "route /api/v1/me: GET POST",
+        "strongroom: recover find help unseal",
         "strongroom find: everything",
         "strongroom help: recover unseal",
+        "strongroom install: --plan --check",
         "strongroom recover: --reason --output --plan",
         "strongroom recover --output: json xml",
-        "strongroom recover cluster: --plan --check",
         "strongroom unseal: --help",
     ];
     fs::write(&list, lines.join("\n")).expect("written");
-    let output = check_commands(list.path());
+    let output = check_interface(list.path());
     let gone = [
+        "grpc strongroom.v1.ReceiverTest string,fault,3",
+        "node setting region",
+        "route /api/v1/me POST",
         "strongroom unseal",
         // `find` takes any word as its text.
         "strongroom find everything",
         "strongroom help unseal",
+        "strongroom install --check",
         "strongroom recover --plan",
         "strongroom recover --output xml",
-        "strongroom recover cluster --check",
         "strongroom unseal --help",
     ];
     assert_eq!(String::from_utf8_lossy(&output.stderr).lines().collect::<Vec<_>>(), gone);

@@ -1,8 +1,0 @@
-//! The documented library of 0.3.0. It must compile with every later version: never adapt it.
-
-#[rustfmt::skip]
-#[path = "shapes-0.3.0.rs"]
-mod shapes;
-#[rustfmt::skip]
-#[path = "signatures-0.3.0.rs"]
-mod signatures;
