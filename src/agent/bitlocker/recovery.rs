@@ -62,7 +62,11 @@ impl<C: Cluster> VolumeWork<'_, C> {
         let mut gone = std::mem::replace(&mut self.stored_mut().unrevealed, unrevealed);
         gone.retain(|id| !on_volume.contains(id));
         let replaced = self.newest_revealed(&gone);
-        let Some((key_id, seen_at)) = self.newest_revealed(&on_volume).or(replaced) else { return Ok(()) };
+        let must_seal = self.needs_seal() && (self.stored().must_seal || replaced.is_some());
+        self.stored_mut().must_seal = must_seal;
+        let Some((key_id, seen_at)) = self.newest_revealed(&on_volume).or(replaced) else {
+            return if must_seal { self.reseal_tpm() } else { Ok(()) };
+        };
         let (now, days, stored) = (self.round.windows.now(), self.recovery_days(), self.stored_mut());
         let previous = stored.recovery.take().filter(|recovery| recovery.key_id == key_id);
         let is_new = previous.is_none() || replaced.is_some();
@@ -82,7 +86,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
                 .iter_mut()
                 .for_each(|recovery| (recovery.since, recovery.is_ending) = (since, true));
         }
-        if is_new || self.stored().recovered_at.is_some() { self.reseal_tpm() } else { Ok(()) }
+        if is_new || must_seal || self.stored().recovered_at.is_some() { self.reseal_tpm() } else { Ok(()) }
     }
 
     /// The newest of these passwords that was revealed, and when that was.
@@ -96,6 +100,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
     fn reseal_tpm(&mut self) -> Result<(), WorkError> {
         if self.needs_seal() && self.is_tpm_usable() && !self.receipts.is_empty() {
             self.volume.enable_protectors()?;
+            self.stored_mut().must_seal = false;
             if self.opens_by_itself() {
                 self.stored_mut().recovered_at = None;
             }

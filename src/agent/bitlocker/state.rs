@@ -56,6 +56,9 @@ pub struct BitLockerVolume {
     /// Its passwords that were not revealed when the agent last looked for a recovery.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) unrevealed: Vec<KeyId>,
+    /// Windows has replaced a password that was used, and the TPM has not been sealed again since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) must_seal: bool,
     /// The start of the grace period.
     pub(super) due_since: Option<Timestamp>,
     /// When its user last postponed, or Windows refused the answer.
@@ -98,6 +101,7 @@ impl BitLockerVolume {
             recovered_at: None,
             recovery: None,
             unrevealed: Vec::new(),
+            must_seal: false,
             due_since: None,
             postponed_at: None,
             unprotected_since: None,

@@ -1,6 +1,7 @@
 //! What the user is asked, and what comes of the answers.
 
 use strongroom_domain::machines::reported::Code;
+use strongroom_domain::machines::reported::words::TpmState;
 
 use super::policy::ENCRYPTION;
 use super::*;
@@ -286,6 +287,18 @@ fn after_windows_has_rotated_the_password_the_tpm_is_still_sealed_again() {
     let pc = Pc::settled(&[TPM, RECOVERY]);
     pc.windows.disk('C').has_stale_seal = true;
     recover_with_rotation_by_windows(&pc);
+    assert_eq!([pc.round(), pc.round()], ["EnableKeyProtectors", ""]);
+    assert!(pc.windows.restart());
+}
+
+#[test]
+fn after_windows_has_rotated_the_password_a_tpm_that_becomes_ready_later_is_sealed_again() {
+    let pc = Pc::settled(&[TPM, RECOVERY]);
+    pc.windows.disk('C').has_stale_seal = true;
+    pc.windows.tpm.set(TpmState::NotReady);
+    recover_with_rotation_by_windows(&pc);
+    assert_eq!([pc.round(), pc.round()], ["", ""]);
+    pc.windows.tpm.set(TpmState::Ready);
     assert_eq!([pc.round(), pc.round()], ["EnableKeyProtectors", ""]);
     assert!(pc.windows.restart());
 }
