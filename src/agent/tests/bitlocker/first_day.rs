@@ -65,7 +65,7 @@ fn the_migration_guide_removes_nothing_before_its_replacement_is_in_place() {
         "kiosks",
         "Recreate the BitLocker settings",
         "Set the agent mode",
-        "Remove the computers from the deployment",
+        "lists as **Moved** from the deployment",
         "Uninstall the MBAM client",
         "Unlink MBAM's Group Policy",
     ];
