@@ -10,7 +10,7 @@ use strongroom::local_cluster::NodePlan;
 use strongroom::proto::StatusResponse;
 
 use crate::backup::done;
-use crate::common::steps::{escrow, escrow_at_once, wait_for_feature_level};
+use crate::common::steps::{escrow, escrow_at_once, peer, repeat, wait_for_feature_level};
 use crate::common::*;
 use crate::succession::{HANDED_OVER, warned};
 
@@ -99,7 +99,7 @@ struct Parted {
 
 /// Leaves node 3 and the clone (node 4) running as a quorum, and nodes 1 and 2 stopped.
 async fn elect_an_old_clone() -> (TestCluster, Parted) {
-    let mut test = three_of(4, "[recovery]\nquorum_timeout_ms = 500\n").await;
+    let mut test = three_of(5, "[recovery]\nquorum_timeout_ms = 500\n").await;
     wait_for_feature_level(&test, &ALL).await;
     let early = escrow(&test, &ALL, 1, 1).await;
     start_with_clone(&mut test, 1, &[1, 2]).await;
@@ -159,6 +159,22 @@ async fn the_originals_go_on_with_all_keys_after_an_old_clone_was_elected() {
 async fn the_originals_go_on_with_all_keys_although_the_elected_clone_still_runs() {
     let (test, parted) = elect_an_old_clone().await;
     assert_reunited(test, parted).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_joins_the_other_history_although_it_does_not_know_its_leader() {
+    let (mut test, Parted { early, late, meanwhile }) = elect_an_old_clone().await;
+    for node in [4, 3] {
+        test.cluster.kill(node).await.expect("killed");
+    }
+    for node in [1, 2, 5] {
+        test.cluster.start(node).await.expect("started");
+    }
+    repeat(&test, &[1, 2], &["add", &peer(&test, 5)]).await;
+    repeat(&test, &[1, 2], &["transfer", "5"]).await;
+    test.cluster.start(3).await.expect("started");
+    test.logs(3, "returned keys and reveals that the cluster had lost").await;
+    assert_all_held(&test, 5, &[early, late, meanwhile].concat()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

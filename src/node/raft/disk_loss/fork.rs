@@ -17,6 +17,7 @@
 //! Before the state is set aside, all entries of the log are applied to it, even those that are not known to
 //! be committed. A caller may have been told that they are, and a key too many does no harm.
 
+use std::cmp::Ordering;
 use std::io;
 use std::time::Duration;
 
@@ -40,6 +41,8 @@ use crate::duties::{Failure, report};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::network::fetch::fetch;
+use crate::raft::network::peers::PeerClient;
+use crate::raft::recovery::ask;
 use crate::raft::storage::log_store::{position, vote_of};
 use crate::raft::storage::{Storage, StorageOptions};
 use crate::raft::types::{LogId, TypeConfig, Vote};
@@ -195,16 +198,16 @@ impl Consensus {
 
     async fn follow_the_majority(&self) -> Result<(), NodeError> {
         let Some(other) = self.other_history() else { return Ok(()) };
-        // Once this node is in a later term, the leader is an old one.
-        if self.metrics().current_term <= other.term
-            && let Some(peer) = self.member_connection(other.leader)
-            && let Some(entry) = request_readmission_of(other.leader, peer.clone()).await
-            // If the leader is a clone, its original has answered.
-            && entry.term == other.term
+        if let Some(peer) = self.find_member(other.leader).await
+            && let Some(entry) = self.quorum_of(other, &peer).await
         {
             let folder = self.directory().replacement();
             let replacement = on_own_thread(move || Ok(Snapshots::open(&folder)?)).await?;
-            let file = fetch(peer, &replacement, entry.index).await?;
+            let file = fetch(peer.clone(), &replacement, entry.index).await?;
+            // The transfer may take minutes. If the majority has changed sides meanwhile, both histories would give way.
+            if self.quorum_of(other, &peer).await.is_none() {
+                return Ok(());
+            }
             on_own_thread(move || Ok(replacement.keep(file)?)).await?;
             let found = self.storage().log.watermark().map_err(StoreError::Log)?;
             self.start_recovering(Shortfall { promised: found, found, has_followed: true, is_forked: true });
@@ -216,6 +219,33 @@ impl Consensus {
             self.storage().other_history.lift()?;
         }
         Ok(())
+    }
+
+    /// An entry that the leader of `other` has just committed without this node.
+    async fn quorum_of(&self, other: OtherHistory, leader: &PeerClient) -> Option<LogPosition> {
+        // Once this node is in a later term, the leader is an old one.
+        let is_current = || self.metrics().current_term <= other.term;
+        if !is_current() {
+            return None;
+        }
+        let entry = request_readmission_of(other.leader, leader.clone()).await?;
+        // If the leader is a clone, its original answers with another term.
+        (entry.term == other.term && is_current()).then_some(entry)
+    }
+
+    /// A connection to the member `id`. If only the other history has added it, a common member knows its address.
+    async fn find_member(&self, id: NodeId) -> Option<PeerClient> {
+        if let Some(known) = self.member_connection(id) {
+            return Some(known);
+        }
+        for (common, (member, _)) in self.members() {
+            if let Ok(answer) = ask(self.peer_clients(), common, &member.peer_address).await
+                && let Some(member) = answer.membership.members.get(&id)
+            {
+                return Some(self.peer_clients().member(id, member));
+            }
+        }
+        None
     }
 
     /// Resolves once this node has to stop, to give way to another history.
@@ -256,10 +286,10 @@ pub fn contradicts(
     let Some(committed) = committed else { return Ok(false) };
     for position in named {
         // Terms never fall along a log. So a term shows a contradiction even where the log is purged, or has ended.
-        let fits = if position.index > committed.index {
-            position.term >= committed.term
-        } else {
-            position == committed || (position.term <= committed.term && holds(position)?)
+        let fits = match position.index.cmp(&committed.index) {
+            Ordering::Greater => position.term >= committed.term,
+            Ordering::Equal => position == committed,
+            Ordering::Less => position.term <= committed.term && holds(position)?,
         };
         if !fits {
             return Ok(true);
@@ -282,7 +312,10 @@ pub fn confirms(
     holds: impl Fn(LogPosition) -> io::Result<bool>,
 ) -> io::Result<bool> {
     let Some(committed) = committed else { return Ok(true) };
-    sent.into_iter().find(|position| position.index >= committed.index).map_or(Ok(false), holds)
+    match sent.into_iter().find(|position| position.index >= committed.index) {
+        Some(position) if position.index > committed.index => holds(position),
+        position => Ok(position == Some(committed)),
+    }
 }
 
 /// Sets the state in `directory` aside and puts its replacement in its place, if the last run of the node gave way to
@@ -340,6 +373,15 @@ mod tests {
         assert!(!confirmed(&[]), "the first heartbeat of a leader names no entry");
         assert!(!confirmed(&[at(3, 8)]) && !confirmed(&[at(7, 22)]));
         assert!(confirms(None, [], holds).unwrap(), "an empty node takes any history");
+    }
+
+    #[test]
+    fn another_history_shows_at_the_last_purged_entry() {
+        let (own, other) = (LogPosition { term: 7, index: 30 }, LogPosition { term: 5, index: 30 });
+        let holds = |position: LogPosition| Ok(position.index <= own.index);
+        assert!(
+            contradicts(Some(own), [other], holds).unwrap() && !confirms(Some(own), [other], holds).unwrap()
+        );
     }
 
     #[test]
