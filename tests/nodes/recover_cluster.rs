@@ -12,6 +12,7 @@ use strongroom::domain::audit::{self, AuditEvent};
 use strongroom::domain::reports::lookup;
 use strongroom::domain::values::ids::{ClusterId, NodeId};
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
+use strongroom::proto::StatusResponse;
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::signed::receipt::Receipt;
 use strongroom::store::directory::DataDir;
@@ -437,4 +438,20 @@ async fn the_last_survivor_recovers_the_cluster_although_it_is_quarantined() {
     test.cluster.start(1).await.expect("it starts");
     assert_all_held(&test, 1, &kept).await;
     escrow(&test, &[1], 10, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quarantined_state_that_cannot_be_rebuilt_does_not_become_the_cluster() {
+    let mut test = laid_out(&ClusterPlan { nodes: 1, members: 1, ..plan("[raft]\nkeep_entries = 1\n") });
+    test.cluster.form().await.expect("formed");
+    escrow(&test, &[1], 1, 10).await;
+    // A backup takes a snapshot, before which the log is purged.
+    crate::backup::done(&test, "backup create saved");
+    let is_purged = |status: &StatusResponse| status.nodes[0].purged > 0;
+    let cluster = test.cluster.wait_for("the purge", SOON, &[1], is_purged).await.expect("purged").cluster;
+    assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
+    let data = test.cluster.layout().node(1).expect("a node").data_path();
+    std::fs::write(data.join("quarantine.json"), "{").expect("written");
+    std::fs::remove_dir_all(data.join("snapshots")).expect("removed");
+    assert_refused(&test, 1, &["--confirm", &cluster], "the cluster cannot be restored from this node");
 }

@@ -12,7 +12,7 @@
 //! 5. Stop, and remove the note. *Crash:* running the command again only removes the note.
 //!
 //! A node whose log or identity is damaged is repaired after step 1: see `damaged`. The state of a quarantined node is
-//! rebuilt before step 4.
+//! rebuilt before step 2.
 
 mod damaged;
 
@@ -35,7 +35,7 @@ use super::{Claimed, ServerError, claim, storage_options};
 use crate::raft::consensus::LEADER_LOST_ELECTIONS;
 use crate::raft::network::peers::Peers;
 use crate::raft::recovery::{Allowed, Objection, Survey, ask, survey};
-use crate::raft::storage::{Storage, StorageOptions};
+use crate::raft::storage::Storage;
 use crate::raft::{Node, NodeError, StopReason};
 use crate::seal::{Keyring, OfflineIdentity};
 
@@ -188,22 +188,25 @@ async fn carry_out(
 ) -> Result<(RecoveredCluster, Remarks), RecoverError> {
     let unread = Box::pin(damaged::repair(config, order)).await?;
     let node = open_existing(config).await?;
-    let prepared = async {
+    let checked = async {
         offline.map(|identity| check_opens(&node.storage, identity)).transpose()?;
-        prepare(&node, config, order, offline.is_some()).await
+        check(&node, config, order, offline.is_some()).await
     };
-    match prepared.await {
-        Ok(note) => {
-            let RecoveryNote { previous, cluster, lost, .. } = note;
-            let remarks = run_alone(node, config, cluster, offline).await?;
-            Ok((RecoveredCluster { survivor: config.node_id, lost, previous, cluster, unread }, remarks))
-        }
+    let (plan, previous) = match checked.await {
+        Ok(checked) => checked,
         Err(error) => {
             // A clean close saves the next start from replaying the log.
             node.storage.close().await?;
-            Err(error)
+            return Err(error);
         }
-    }
+    };
+    let node = end_quarantine(node, config).await?;
+    let RecoveryNote { previous, cluster, lost, .. } = match plan.begun {
+        Some(note) => note,
+        None => begin(&node, previous, plan.survey).await?,
+    };
+    let remarks = run_alone(node, cluster, offline).await?;
+    Ok((RecoveredCluster { survivor: config.node_id, lost, previous, cluster, unread }, remarks))
 }
 
 /// A wrong identity must fail before the log is changed.
@@ -241,7 +244,11 @@ async fn make_plan(
     }
     let peers = Peers::new(node.tls.clone(), std::sync::Arc::default());
     let survey = survey(config.node_id, local, false, &peers).await;
-    let objections = objections(&survey, &node.directory, config, allowed)?;
+    let mut objections = objections(&survey, &node.directory, config, allowed)?;
+    let is_unfit = objections.iter().any(|objection| matches!(objection, Objection::Unfit(_)));
+    if !is_unfit && !can_rebuild(&node.storage)? {
+        objections.extend(survey.local.unfit.clone().map(Objection::Unfit));
+    }
     Ok(RecoveryPlan { survey, objections, begun: None, unread: Vec::new() })
 }
 
@@ -260,13 +267,13 @@ fn objections(
     Ok(objections)
 }
 
-/// Checks all that can be checked before anything is changed, then does steps 2 and 3.
-async fn prepare(
+/// Checks all that can be checked before anything is changed. Returns the plan, and the cluster that it replaces.
+async fn check(
     node: &StoppedNode,
     config: &Config,
     order: &RecoveryOrder,
     is_endorsed: bool,
-) -> Result<RecoveryNote, RecoverError> {
+) -> Result<(RecoveryPlan, ClusterId), RecoverError> {
     let mut plan = make_plan(node, config, &order.allowed).await?;
     if is_endorsed {
         plan.allow_only_voter();
@@ -289,14 +296,22 @@ async fn prepare(
             NodeError::from(StopReason::FeatureLevel { level: FeatureLevel::DEPARTURES, supported }).into()
         );
     }
-    if let Some(note) = plan.begun {
-        return Ok(note);
+    if plan.begun.is_none() {
+        // Fails now, and not after the log was changed, if the node cannot open its keyring.
+        node.storage.rotated_keyring(&node.key)?;
     }
-    // Fails now, and not after the log was changed, if the node cannot open its keyring.
-    node.storage.rotated_keyring(&node.key)?;
+    Ok((plan, previous))
+}
+
+/// Steps 2 and 3.
+async fn begin(
+    node: &StoppedNode,
+    previous: ClusterId,
+    survey: Survey,
+) -> Result<RecoveryNote, RecoverError> {
     let cluster = ClusterId(Uuid::new_v4());
     let position = node.storage.next_position()?;
-    let lost = plan.survey.asked.into_keys().collect();
+    let lost = survey.asked.into_keys().collect();
     let note = RecoveryNote { previous, cluster, position, lost };
     node.directory.write_recovery_note(&note)?;
     let (id, member) = (node.options.id, node.options.member.clone());
@@ -307,12 +322,10 @@ async fn prepare(
 /// Runs the node without ports until the new cluster id is committed.
 async fn run_alone(
     node: StoppedNode,
-    config: &Config,
     cluster: ClusterId,
     offline: Option<&OfflineIdentity>,
 ) -> Result<Remarks, RecoverError> {
     let StoppedNode { tls, directory, key, options, storage } = node;
-    let storage = end_quarantine(storage, &directory, storage_options(config, &options.metrics)).await?;
     // This node's data now defines the cluster, so the old watermark is void and the node is no longer
     // recovering.
     storage.log.reset_watermark().await.map_err(StoreError::Log)?;
@@ -334,25 +347,25 @@ async fn run_alone(
     Ok(remarks)
 }
 
-/// Rebuilds the state of a quarantined node from its snapshot and its log, which a quarantine does not doubt.
-async fn end_quarantine(
-    storage: Storage,
-    directory: &DataDir,
-    options: StorageOptions,
-) -> Result<Storage, StoreError> {
-    if storage.quarantine.current().is_none() {
-        return Ok(storage);
-    }
+/// Whether the snapshot and the log together have every entry.
+fn can_rebuild(storage: &Storage) -> Result<bool, StoreError> {
     let snapshot = storage.state_store.snapshots().newest().and_then(|file| file.position());
-    let can_rebuild = snapshot >= storage.log.state().map_err(StoreError::Log)?.purged;
+    Ok(snapshot >= storage.log.state().map_err(StoreError::Log)?.purged)
+}
+
+/// Rebuilds the state of a quarantined node from its snapshot and its log, which a quarantine does not doubt.
+async fn end_quarantine(node: StoppedNode, config: &Config) -> Result<StoppedNode, ServerError> {
+    if node.storage.quarantine.current().is_none() {
+        return Ok(node);
+    }
+    let StoppedNode { tls, directory, key, options, storage } = node;
     storage.close().await?;
     drop(storage);
-    if can_rebuild {
-        replaced::set_database_aside(directory)?;
-    }
-    let storage = Storage::open(directory, options).await?;
+    replaced::set_database_aside(&directory)?;
+    let storage = Storage::open(&directory, storage_options(config, &options.metrics)).await?;
+    storage.replay_committed().await?;
     storage.quarantine.lift()?;
-    Ok(storage)
+    Ok(StoppedNode { tls, directory, key, options, storage })
 }
 
 /// The note of a recovery that has already changed the log.

@@ -155,8 +155,8 @@ pub enum Objection {
     },
     /// This node is running.
     Running,
-    /// This node's state is known to be wrong and another survivor is as complete, or the node was removed. Contains the
-    /// reason.
+    /// This node's state is known to be wrong, and cannot be rebuilt or another survivor is as complete. Or the node was
+    /// removed. Contains the reason.
     Unfit(String),
 }
 
