@@ -36,10 +36,11 @@ async function recordedAddress(profile, options) {
   return (await cluster.reveals(key(1))).at(-1).address.split(":")[0];
 }
 
-/** A connection to node 1 that begins with a PROXY header. */
-async function proxied() {
+/** A connection to node 1 that begins with a PROXY header. It is still connecting, because Node.js refuses a socket on which
+ * the server's handshake has already arrived. */
+function proxied() {
   const socket = net.connect(Number(new URL(cluster.url()).port), "127.0.0.1");
-  await new Promise((done) => socket.write("PROXY TCP4 192.0.2.7 192.0.2.1 4000 7443\r\n", done));
+  socket.write("PROXY TCP4 192.0.2.7 192.0.2.1 4000 7443\r\n");
   return /** @type {import("node:https").RequestOptions} */ ({ socket });
 }
 
@@ -50,7 +51,7 @@ const health = async (path = "/health") => {
 
 test("the audit trail has the address in a PROXY header, and not one that a client has written", async () => {
   const headers = { "x-forwarded-for": "198.51.100.6" };
-  assert.equal(await recordedAddress("helpdesk-advanced", { headers, tls: await proxied() }), "192.0.2.7");
+  assert.equal(await recordedAddress("helpdesk-advanced", { headers, tls: proxied() }), "192.0.2.7");
   assert.equal(await recordedAddress("helpdesk-advanced", { headers }), "127.0.0.1");
 });
 
@@ -64,8 +65,8 @@ test("the limit of an address counts the client that a trusted proxy names, and 
   assert.deepEqual([await isLimited("192.0.2.1"), await isLimited("192.0.2.2")], [false, false]);
   assert.ok(await isLimited("198.51.100.6, 192.0.2.1"));
   assert.deepEqual([await isLimited("192.0.2.3", STRANGER), await isLimited("192.0.2.4", STRANGER)], [false, true]);
-  assert.equal(await isLimited("192.0.2.5", await proxied()), false);
-  assert.ok(await isLimited("192.0.2.6", await proxied()));
+  assert.equal(await isLimited("192.0.2.5", proxied()), false);
+  assert.ok(await isLimited("192.0.2.6", proxied()));
 });
 
 test("the shipped configuration of HAProxy names the client", {
