@@ -13,10 +13,10 @@ const EXEMPT: [&str; 2] = ["domain", "cli/help"];
 fn unquoted(code: &str) -> Vec<String> {
     let code: String = code.split("\\\n").map(str::trim_start).collect();
     let commands = code.match_indices("strongroom ").filter_map(|(start, _)| {
-        let before = &code[..start];
+        let before = code[..start].trim_end_matches("sudo ");
         // A literal that is no format string is a template for `shell::command`.
         let is_formatted = before.strip_suffix('"').is_some_and(|call| call.trim_end().ends_with("!("));
-        let is_in_text = ["`", "\\n  ", ": ", "sudo "].iter().any(|opening| before.ends_with(opening));
+        let is_in_text = ["`", "\\n  ", ": "].iter().any(|opening| before.ends_with(opening));
         code[start..].split(['`', '"', '\\']).next().filter(|_| is_formatted || is_in_text)
     });
     let has_value = |command: &&str| {
@@ -42,6 +42,7 @@ fn no_printed_command_has_an_unquoted_value() {
 #[test]
 fn unquoted_values_are_found() {
     let code = r#"format!("strongroom a {}", x); format!("run `strongroom b \
-        {name}` or `strongroom c {id}` on {host}"); shell::command("strongroom d {}", &[&x])"#;
-    assert_eq!(unquoted(code), ["strongroom a {}", "strongroom b {name}"]);
+        {name}` or `strongroom c {id}` on {host}"); shell::command("sudo strongroom d {}", &[&x]);
+        format!("run `sudo strongroom e {name}`")"#;
+    assert_eq!(unquoted(code), ["strongroom a {}", "strongroom b {name}", "strongroom e {name}"]);
 }
