@@ -18,34 +18,20 @@
 //! The other modules are internals of the program, and are hidden here. On Windows there is no node, so the last
 //! two rows are missing.
 
-#[doc(hidden)]
 pub mod cli;
 pub mod import;
 #[cfg(unix)]
-#[doc(hidden)]
 pub mod install;
-#[cfg(unix)]
-mod released;
 
-#[cfg(unix)]
-#[doc(inline)]
-pub use {released::server, strongroom_local_cluster as local_cluster, strongroom_node::backup};
-#[cfg(unix)]
-#[doc(hidden)]
-pub use {
-    released::{error, metrics, raft, rpc, seal, store},
-    strongroom_node::{grpc, server::admin_http as http, service, telemetry, web},
-};
-#[doc(inline)]
 pub use {
     strongroom_agent as agent, strongroom_client as client, strongroom_config as config,
     strongroom_domain as domain,
-    strongroom_domain::secret,
+    strongroom_domain::values::secret,
     strongroom_protocol::{metadata, proto, signed, tls},
 };
-#[doc(hidden)]
+#[cfg(unix)]
 pub use {
-    strongroom_domain::{self as escrow, mutation, text},
-    strongroom_protocol::{clock, metadata as request_id},
-    strongroom_util::{mutex, private_file, task},
+    strongroom_local_cluster as local_cluster,
+    strongroom_node::{backup, raft, seal, server},
+    strongroom_store as store,
 };

@@ -14,7 +14,6 @@
 //!
 //! The agent handles no signal: it may be killed at any moment, and goes on from its state.
 
-#[doc(hidden)]
 pub mod bitlocker;
 mod error;
 #[cfg(unix)]
@@ -24,14 +23,12 @@ mod luks {
     pub(crate) mod state;
 }
 mod recovery;
-mod released;
 mod report;
 mod round;
 mod route;
 mod state;
 mod uplink;
 #[cfg(any(windows, test))]
-#[doc(hidden)]
 pub mod windows;
 
 use std::sync::{Arc, Mutex};

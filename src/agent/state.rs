@@ -214,25 +214,21 @@ impl AgentState {
     }
 
     /// What the cluster last allowed; `None` if it has no such setting.
-    #[doc(hidden)]
     pub fn may_change(&self) -> Option<MayChange> {
         self.may_change
     }
 
     /// Why the device is not enrolled; `None` if it is, or if the agent has not tried yet.
-    #[doc(hidden)]
     pub fn enrolment_problem(&self) -> Option<&str> {
         self.enrolment_problem.as_deref()
     }
 
     /// Whether an exemption keeps the Linux agent from encrypting.
-    #[doc(hidden)]
     pub fn is_exempt(&self) -> bool {
         self.luks.is_exempt
     }
 
     /// Whether the device and the cluster refuse each other. Nobody knows then whether the cluster has the keys.
-    #[doc(hidden)]
     pub fn is_refused(&self) -> bool {
         self.is_refused || self.problem_kind == Some(AgentErrorKind::Denied)
     }

@@ -8,7 +8,7 @@ use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::{Shape, Term};
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, VolumeId};
 use strongroom_domain::values::secrets::SecretKind;
-use strongroom_protocol::proto::latest as proto;
+use strongroom_protocol::proto;
 
 use super::args::ReadArgs;
 use super::output::{WIDTH, facts, freshness, minute, table, term};
@@ -76,7 +76,7 @@ impl FindCommand {
             min_index: self.read.min_index,
             limit: self.limit,
         };
-        let found = client.find_with_losses(&request).await?;
+        let found = client.find(&request).await?;
         printer.result(&found, || {
             let text = text_of(&found);
             if by_id && found.keys.is_empty() && !found.incomplete {

@@ -57,6 +57,6 @@ impl KeyCommand {
             (key_id.digits().to_owned(), change.to_owned(), reason.unwrap_or_default());
         let request =
             ChangeKeyRequest { request_id: String::new(), key_id, change, machine, reason, dry_run };
-        print(&global.client()?.change_key_with_reasons(&request).await?, dry_run, printer)
+        print(&global.client()?.change_key(&request).await?, dry_run, printer)
     }
 }

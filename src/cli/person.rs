@@ -1,7 +1,7 @@
 //! `strongroom person`: the names and the account of a person.
 
 use clap::Subcommand;
-use strongroom_protocol::proto::latest::{NameFacts, PersonFacts};
+use strongroom_protocol::proto::{NameFacts, PersonFacts};
 
 use super::host::HostPersonCommand;
 use super::machine::text::{assignments, day};
@@ -76,7 +76,7 @@ impl PersonCommand {
             Self::Show { name } => {
                 let client = global.client()?;
                 let name = person_name(&client, name, printer).await?;
-                let person = client.show_person_with_state(&name).await?;
+                let person = client.show_person(&name).await?;
                 printer.result(&person, || text(&person))
             }
         }

@@ -13,8 +13,8 @@ use strongroom_domain::values::ids::{Invalid, KeyId, MachineId};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto;
+use strongroom_protocol::proto::RevealWarning;
 use strongroom_protocol::proto::json::RevealDetails;
-use strongroom_protocol::proto::latest::RevealWarning;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use zeroize::Zeroizing;
 
@@ -110,9 +110,9 @@ impl RevealCommand {
         let answer = if self.escalate {
             client.escalate(key_id, &reason, user, with_package).await
         } else {
-            client.recover_with_warning(key_id, &reason, user, with_package).await
+            client.recover_with(key_id, &reason, user, with_package).await
         };
-        let (recovered, caution) = match answer {
+        let recovered = match answer {
             Ok(answer) => answer,
             Err(error) => {
                 let is_lost = is_about_user(&error) && Box::pin(unlocks_lost_machine(&client, key_id)).await;
@@ -128,7 +128,7 @@ impl RevealCommand {
         let package = package_out.map(|file| write_package(file, &recovered));
         let receipt = receipt_out.map(|file| write_receipt(file, &recovered));
         // The reveal is recorded by now: a problem with a file is no reason to withhold the secret.
-        show(&recovered, &caution, matches!(package, Some(Ok(()))), printer.format(), warn, line)?;
+        show(&recovered, matches!(package, Some(Ok(()))), printer.format(), warn, line)?;
         package.into_iter().chain(receipt).collect()
     }
 
@@ -146,7 +146,7 @@ impl RevealCommand {
         };
         let machine = self.machine.as_ref().map(ToString::to_string).unwrap_or_default();
         let request = proto::FindRequest { key_id_prefix, machine, ..Default::default() };
-        let found = client.find_with_losses(&request).await?;
+        let found = client.find(&request).await?;
         if found.keys.is_empty() {
             let message = match prefix {
                 Some(_) => {
@@ -185,7 +185,7 @@ impl RevealCommand {
 /// Whether the computer of a key is reported lost, as far as a search by this caller shows.
 async fn unlocks_lost_machine(client: &Client, key_id: KeyId) -> bool {
     let request = proto::FindRequest { key_id_prefix: key_id.to_string(), ..Default::default() };
-    client.find_with_losses(&request).await.is_ok_and(|found| !found.lost_machines.is_empty())
+    client.find(&request).await.is_ok_and(|found| !found.lost_machines.is_empty())
 }
 
 /// Prepares the file of a key package. An existing file is never overwritten.
@@ -240,12 +240,12 @@ fn is_package(recovered: &RecoveredKey) -> bool {
 /// `key show`, no other code prints secrets.
 fn show(
     recovered: &RecoveredKey,
-    caution: &RevealWarning,
     package_written: bool,
     format: OutputFormat,
     warn: impl Fn(&str),
     print: impl FnOnce(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
+    let caution = &recovered.details.warning.clone().unwrap_or_default();
     warnings(&recovered.details, caution).for_each(|warning| warn(&warning));
     let secret = recovered.secret.expose_text().ok_or_else(|| {
         Failure::failed("the recovery key cannot be displayed, because the node sent data that is not text")
@@ -257,8 +257,7 @@ fn show(
     let secret = Some(secret).filter(|_| !(package_written && is_package(recovered)));
     match format {
         OutputFormat::Json => {
-            let mut report = RevealReport::of(recovered, package_written);
-            report.details = report.details.with(caution);
+            let report = RevealReport::of(recovered, package_written);
             print(&shown_json(secret, &serde_json::to_value(report).expect("names and numbers")))
         }
         OutputFormat::Table => {
@@ -477,7 +476,7 @@ mod tests {
                 warn(text);
                 Ok(())
             };
-            show(&recovered, &RevealWarning::default(), false, format, warn, print).unwrap();
+            show(&recovered, false, format, warn, print).unwrap();
             let [warning, key]: [String; 2] = screen.into_inner().try_into().unwrap();
             assert!(warning.starts_with(r"warning: CORP\eve") && key.contains("000000-000011"), "{warning}");
         }

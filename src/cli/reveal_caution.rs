@@ -5,7 +5,7 @@ use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::latest::Reason;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::metadata::{DENIAL_KEY, EXPLANATION_KEY};
-use strongroom_protocol::proto::latest::RevealWarning;
+use strongroom_protocol::proto::RevealWarning;
 use strongroom_util::error::sentence;
 
 use super::Failure;

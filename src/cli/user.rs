@@ -11,7 +11,7 @@ use strongroom_domain::reports::search::term::Term;
 use strongroom_domain::values::ids::{Invalid, LOCAL_DOMAIN, UserName};
 use strongroom_domain::values::typed::lower;
 use strongroom_protocol::metadata::FIELD_KEY;
-use strongroom_protocol::proto::latest::{FoundMachine, SearchRequest};
+use strongroom_protocol::proto::{FoundMachine, SearchRequest};
 
 use super::output::wrapped;
 use super::usage::listed;
@@ -105,7 +105,7 @@ impl UserArgument {
 /// name, but not users whom only a computer has reported.
 pub(super) async fn person_name(client: &Client, typed: String, printer: Printer) -> Result<String, Failure> {
     let Ok(UserArgument::Bare(account)) = typed.parse() else { return Ok(typed) };
-    match client.show_person_with_state(&typed).await {
+    match client.show_person(&typed).await {
         Err(error) if is_unknown_bare_name(&error) => {
             Ok(only_user(users_of_computers(client, &account).await?, printer)?.into())
         }
@@ -118,7 +118,7 @@ pub(super) async fn person_name(client: &Client, typed: String, printer: Printer
 /// be offboarded instead.
 pub(super) async fn check_leaver(client: &Client, typed: &str) -> Result<(), Failure> {
     let Ok(UserArgument::Bare(account)) = typed.parse() else { return Ok(()) };
-    let (is_known, users) = match client.show_person_with_state(typed).await {
+    let (is_known, users) = match client.show_person(typed).await {
         Ok(_) => (true, people(client, &account).await?),
         Err(error) if is_unknown_bare_name(&error) => (false, users_of_computers(client, &account).await?),
         // The command itself reports the cause.
@@ -139,7 +139,7 @@ pub(super) async fn check_leaver(client: &Client, typed: &str) -> Result<(), Fai
 /// asked before they are assigned. If the lookup fails, there is no warning: the assignment itself reports the cause.
 pub(super) async fn unknown_warning(client: &Client, users: BTreeSet<UserName>) -> Option<String> {
     let lookups = users.into_iter().filter(|user| user.domain() != LOCAL_DOMAIN).map(|user| async move {
-        let answer = client.show_person_with_state(&user.to_string()).await;
+        let answer = client.show_person(&user.to_string()).await;
         matches!(answer, Err(ClientError::NotFound(_))).then_some(user)
     });
     let answers: Vec<_> = stream::iter(lookups).buffered(AT_ONCE).collect().await;
@@ -166,7 +166,7 @@ pub(super) async fn unknown_warning(client: &Client, users: BTreeSet<UserName>) 
 /// The people with this account name, from the directory or from computers.
 async fn people(client: &Client, account: &str) -> Result<BTreeSet<UserName>, Failure> {
     let mut users = users_of_computers(client, account).await?;
-    match client.show_person_with_state(account).await {
+    match client.show_person(account).await {
         Ok(person) => {
             // One person may have the account name in several spellings of the domain.
             users.retain(|user| person.names.iter().all(|own| lower(&own.name) != user.folded()));

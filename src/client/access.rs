@@ -4,7 +4,6 @@ use strongroom_domain::access::people::accounts::ImportedAccount;
 use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::proto;
 
-use super::call::WithAdditions;
 use super::{Client, ClientError, MachineNoted};
 
 impl Client {
@@ -21,31 +20,9 @@ impl Client {
         self.call(|request_id| proto::ChangeMachineRequest { request_id, ..request.clone() }).await
     }
 
-    /// As [`Client::show_machine`], with the reasons why people do or do not get its keys.
-    #[doc(hidden)]
-    pub async fn show_machine_with_reasons(
-        &self,
-        machine: &str,
-    ) -> Result<proto::latest::MachineFacts, ClientError> {
-        self.call(|_| WithAdditions(proto::ShowMachineRequest { machine: machine.to_owned() })).await
-    }
-
-    /// As [`Client::change_machine`], with those reasons.
-    #[doc(hidden)]
-    pub async fn change_machine_with_reasons(
-        &self,
-        request: &proto::latest::ChangeMachineRequest,
-    ) -> Result<proto::latest::MachineFacts, ClientError> {
-        self.call(|request_id| proto::latest::ChangeMachineRequest { request_id, ..request.clone() }).await
-    }
-
     /// A page of the machines in use whose current key goes to nobody. `after` is empty for the first page.
-    #[doc(hidden)]
-    pub async fn unassigned(
-        &self,
-        after: &str,
-    ) -> Result<proto::latest::ListUnassignedResponse, ClientError> {
-        self.call(|_| proto::latest::ListUnassignedRequest { after: after.to_owned() }).await
+    pub async fn unassigned(&self, after: &str) -> Result<proto::ListUnassignedResponse, ClientError> {
+        self.call(|_| proto::ListUnassignedRequest { after: after.to_owned() }).await
     }
 
     /// A page of the users who have lost keys by the rules of assignments. `after` is empty for the first page.
@@ -56,15 +33,6 @@ impl Client {
     /// The names, the account and the machines of a person.
     pub async fn show_person(&self, name: &str) -> Result<proto::PersonFacts, ClientError> {
         self.call(|_| proto::ShowPersonRequest { name: name.to_owned() }).await
-    }
-
-    /// As [`Client::show_person`], with the state of the account.
-    #[doc(hidden)]
-    pub async fn show_person_with_state(
-        &self,
-        name: &str,
-    ) -> Result<proto::latest::PersonFacts, ClientError> {
-        self.call(|_| WithAdditions(proto::ShowPersonRequest { name: name.to_owned() })).await
     }
 
     /// Frees a name for another account, and returns what is left under it.
@@ -88,8 +56,7 @@ impl Client {
             names: names.iter().map(ToString::to_string).collect(),
         };
         let request = proto::ImportPeopleRequest { people: people.iter().map(person).collect() };
-        let proto::latest::ImportPeopleResponse { answers, waiting_users } =
-            self.call(|_| WithAdditions(request.clone())).await?;
+        let proto::ImportPeopleResponse { answers, waiting_users } = self.call(|_| request.clone()).await?;
         self.note_waiting(waiting_users);
         if answers.len() != people.len() {
             return Err(ClientError::Malformed {
@@ -101,23 +68,20 @@ impl Client {
 
     /// As [`Client::import_people`], with the state of each account. Each result also says whether the account is newly
     /// disabled, and its person has a machine, a sign-in or a profile.
-    #[doc(hidden)]
     pub async fn import_accounts(
         &self,
         accounts: &[ImportedAccount],
         dry_run: bool,
     ) -> Result<Vec<(MachineNoted, bool)>, ClientError> {
-        let message = |account: &ImportedAccount| proto::latest::ImportedAccount {
+        let message = |account: &ImportedAccount| proto::ImportedAccount {
             names: account.names.iter().map(ToString::to_string).collect(),
             disabled: account.status.is_disabled,
             expired: account.status.is_expired,
             of_directory: account.is_of_directory,
         };
-        let request = proto::latest::ImportAccountsRequest {
-            accounts: accounts.iter().map(message).collect(),
-            dry_run,
-        };
-        let proto::latest::ImportAccountsResponse { answers, waiting_users, ended } =
+        let request =
+            proto::ImportAccountsRequest { accounts: accounts.iter().map(message).collect(), dry_run };
+        let proto::ImportAccountsResponse { answers, waiting_users, ended } =
             self.call(|_| request.clone()).await?;
         self.note_waiting(waiting_users);
         if answers.len() != accounts.len() {
@@ -130,15 +94,14 @@ impl Client {
     }
 
     /// A page of the accounts that have not ended, in the domain with the SID `domain`. The last name of each is its SID.
-    #[doc(hidden)]
     pub async fn list_accounts(
         &self,
         domain: &str,
         after: Option<&UserName>,
     ) -> Result<Vec<Vec<UserName>>, ClientError> {
         let after = after.map(ToString::to_string).unwrap_or_default();
-        let request = proto::latest::ListAccountsRequest { domain: domain.to_owned(), after };
-        let proto::latest::ListAccountsResponse { accounts } = self.call(|_| request.clone()).await?;
+        let request = proto::ListAccountsRequest { domain: domain.to_owned(), after };
+        let proto::ListAccountsResponse { accounts } = self.call(|_| request.clone()).await?;
         let read = accounts.iter().map(|own| own.names.iter().map(|name| name.parse().ok()).collect());
         read.collect::<Option<_>>().ok_or(ClientError::Malformed {
             what: "the node's response contains an account name that is not valid",

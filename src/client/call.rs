@@ -66,9 +66,6 @@ pub(super) trait UnaryRequest: Sized {
     ) -> impl Future<Output = Result<Response<Self::Response>, Status>> + Send;
 }
 
-/// A released request, whose response is read with its added fields.
-pub(super) struct WithAdditions<R>(pub R);
-
 /// An import whose machines are only compared with those of the cluster.
 pub(super) struct Compared<R>(pub R);
 
@@ -81,9 +78,9 @@ pub(super) struct Escalated<R>(pub R);
 /// `Escalated<RecoverRequest>`. `, max BYTES` after the response replaces tonic's default limit on its size.
 macro_rules! unary {
     ($($client:ty {
-        $($method:ident($($request:ident)::+ $(<$wrapped:ty>)?) -> $response:ty $(, max $max_bytes:expr)?;)+
+        $($method:ident($request:ident $(<$wrapped:ty>)?) -> $response:ty $(, max $max_bytes:expr)?;)+
     })+) => { $($(
-        impl UnaryRequest for $($request)::+ $(<$wrapped>)? {
+        impl UnaryRequest for $request $(<$wrapped>)? {
             type Response = $response;
 
             async fn send(channel: Channel, request: Request<Self>) -> Result<Response<$response>, Status> {
@@ -97,20 +94,15 @@ macro_rules! unary {
 unary! {
     access_service_client::AccessServiceClient<Channel> {
         change_machine(ChangeMachineRequest) -> MachineFacts;
+        compare_machines(Compared<ImportMachinesRequest>) -> ImportMachinesResponse;
+        import_accounts(ImportAccountsRequest) -> ImportAccountsResponse;
+        import_people(ImportPeopleRequest) -> ImportPeopleResponse;
+        list_accounts(ListAccountsRequest) -> ListAccountsResponse;
         list_lapsed(ListLapsedRequest) -> ListLapsedResponse;
+        list_unassigned(ListUnassignedRequest) -> ListUnassignedResponse;
         release_person(ReleasePersonRequest) -> PersonFacts;
         show_machine(ShowMachineRequest) -> MachineFacts;
         show_person(ShowPersonRequest) -> PersonFacts;
-    }
-    latest::access_service_client::AccessServiceClient<Channel> {
-        change_machine(latest::ChangeMachineRequest) -> latest::MachineFacts;
-        compare_machines(Compared<ImportMachinesRequest>) -> latest::ImportMachinesResponse;
-        import_accounts(latest::ImportAccountsRequest) -> latest::ImportAccountsResponse;
-        import_people(WithAdditions<ImportPeopleRequest>) -> latest::ImportPeopleResponse;
-        list_accounts(latest::ListAccountsRequest) -> latest::ListAccountsResponse;
-        list_unassigned(latest::ListUnassignedRequest) -> latest::ListUnassignedResponse;
-        show_machine(WithAdditions<ShowMachineRequest>) -> latest::MachineFacts;
-        show_person(WithAdditions<ShowPersonRequest>) -> latest::PersonFacts;
     }
     audit_service_client::AuditServiceClient<Channel> {
         checkpoints(CheckpointsRequest) -> CheckpointsResponse;
@@ -123,36 +115,26 @@ unary! {
         rotate_keyring(RotateKeyringRequest) -> RotateKeyringResponse;
         status(StatusRequest) -> StatusResponse;
     }
-    latest::cluster_service_client::ClusterServiceClient<Channel> {
-        rotate_keyring(latest::RotateKeyringRequest) -> RotateKeyringResponse;
-    }
     compliance_service_client::ComplianceServiceClient<Channel> {
         decide_exemption(DecideExemptionRequest) -> DecideExemptionResponse;
         get(GetComplianceRequest) -> GetComplianceResponse;
         list_exemptions(ListExemptionsRequest) -> ListExemptionsResponse;
+        put(PutComplianceRequest) -> PutComplianceResponse;
         request_exemption(RequestExemptionRequest) -> RequestExemptionResponse;
         set_compliance_policy(SetCompliancePolicyRequest) -> SetCompliancePolicyResponse;
         show_compliance_policy(ShowCompliancePolicyRequest) -> ShowCompliancePolicyResponse;
         show_key_states(ShowKeyStatesRequest) -> RotationResponse;
         show_requirements(ShowRequirementsRequest) -> MachineRequirements;
     }
-    latest::compliance_service_client::ComplianceServiceClient<Channel> {
-        get(WithAdditions<GetComplianceRequest>) -> latest::GetComplianceResponse;
-        put(latest::PutComplianceRequest) -> latest::PutComplianceResponse;
-        show_requirements(latest::ShowRequirementsRequest) -> latest::MachineRequirements;
-    }
     correction_service_client::CorrectionServiceClient<Channel> {
         change_key(ChangeKeyRequest) -> MachineFacts;
+        count_import(CountImportRequest) -> CountImportResponse;
         forget_person(ForgetPersonRequest) -> CorrectionStep;
+        join_sources(JoinSourcesRequest) -> JoinSourcesResponse;
         list_departures(ListDeparturesRequest) -> ListDeparturesResponse;
         list_imports(ListImportsRequest) -> ListImportsResponse;
+        undo_import(UndoImportRequest) -> CorrectionStep;
         verify_keys(VerifyKeysRequest) -> VerifyKeysResponse;
-    }
-    latest::correction_service_client::CorrectionServiceClient<Channel> {
-        change_key(WithAdditions<ChangeKeyRequest>) -> latest::MachineFacts;
-        count_import(latest::CountImportRequest) -> latest::CountImportResponse;
-        join_sources(latest::JoinSourcesRequest) -> latest::JoinSourcesResponse;
-        undo_import(WithAdditions<UndoImportRequest>) -> latest::CorrectionStep;
     }
     enrolment_service_client::EnrolmentServiceClient<Channel> {
         create_enrolment_key(CreateEnrolmentKeyRequest) -> CreateEnrolmentKeyResponse;
@@ -162,14 +144,14 @@ unary! {
         list_refusals(ListRefusalsRequest) -> ListRefusalsResponse;
         revoke_enrolment(RevokeEnrolmentRequest) -> RevokeEnrolmentResponse;
     }
-    latest::escrow_service_client::EscrowServiceClient<Channel> {
+    escrow_service_client::EscrowServiceClient<Channel> {
         confirm_key(ConfirmKeyRequest) -> ConfirmKeyResponse;
-        escrow(WithAdditions<EscrowRequest>) -> latest::EscrowResponse;
-        import_machines(WithAdditions<ImportMachinesRequest>) -> latest::ImportMachinesResponse;
+        escrow(EscrowRequest) -> EscrowResponse;
+        import_machines(ImportMachinesRequest) -> ImportMachinesResponse;
         rotation(RotationRequest) -> RotationResponse;
         salvage(SalvageRequest) -> SalvageResponse;
-        salvage_changes(latest::SalvageChangesRequest) -> latest::SalvageChangesResponse;
-        salvage_keyring(latest::SalvageKeyringRequest) -> latest::SalvageKeyringResponse;
+        salvage_changes(SalvageChangesRequest) -> SalvageChangesResponse;
+        salvage_keyring(SalvageKeyringRequest) -> SalvageKeyringResponse;
     }
     invitation_service_client::InvitationServiceClient<Channel> {
         adopt_authority(AdoptAuthorityRequest) -> Directory;
@@ -190,31 +172,25 @@ unary! {
     }
     policy_service_client::PolicyServiceClient<Channel> {
         decide_approval(DecideApprovalRequest) -> DecideApprovalResponse;
+        lift_block(LiftBlockRequest) -> LiftBlockResponse;
         list_approvals(ListApprovalsRequest) -> ListApprovalsResponse;
+        list_requests(ListRequestsRequest) -> ListRequestsResponse, max QUEUE_MAX_BYTES;
+        require_approval(RequireApprovalRequest) -> TwoPersonControl;
         set_policy(SetPolicyRequest) -> SetPolicyResponse;
         show_policy(ShowPolicyRequest) -> ShowPolicyResponse;
-    }
-    latest::policy_service_client::PolicyServiceClient<Channel> {
-        lift_block(latest::LiftBlockRequest) -> latest::LiftBlockResponse;
-        list_approvals(WithAdditions<ListApprovalsRequest>) -> latest::ListApprovalsResponse;
-        list_requests(latest::ListRequestsRequest) -> latest::ListRequestsResponse, max QUEUE_MAX_BYTES;
-        require_approval(latest::RequireApprovalRequest) -> latest::TwoPersonControl;
-        show_request(latest::ShowRequestRequest) -> latest::ShowRequestResponse;
+        show_request(ShowRequestRequest) -> ShowRequestResponse;
     }
     portal_service_client::PortalServiceClient<Channel> {
         sign_in_link(SignInLinkRequest) -> SignInLinkResponse;
     }
     recovery_service_client::RecoveryServiceClient<Channel> {
+        ask_many(AskManyRequest) -> AskManyResponse;
         custody(CustodyRequest) -> CustodyResponse;
+        escalate(Escalated<RecoverRequest>) -> RecoverResponse;
         find(FindRequest) -> FindResponse, max FOUND_MAX_BYTES;
+        recover(RecoverRequest) -> RecoverResponse;
+        reveal_many(RevealManyRequest) -> RevealManyResponse, max PAGE_MAX_BYTES;
         search(SearchRequest) -> SearchResponse, max SEARCH_MAX_BYTES;
-    }
-    latest::recovery_service_client::RecoveryServiceClient<Channel> {
-        ask_many(latest::AskManyRequest) -> latest::AskManyResponse;
-        escalate(Escalated<RecoverRequest>) -> latest::RecoverResponse;
-        find(WithAdditions<FindRequest>) -> latest::FindResponse, max FOUND_MAX_BYTES;
-        recover(WithAdditions<RecoverRequest>) -> latest::RecoverResponse;
-        reveal_many(latest::RevealManyRequest) -> latest::RevealManyResponse, max PAGE_MAX_BYTES;
     }
 }
 

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use strongroom_domain::cluster::lineage::Standing;
+use strongroom_protocol::proto::OriginRequest;
 use strongroom_protocol::proto::StatusResponse;
-use strongroom_protocol::proto::latest::OriginRequest;
-use strongroom_protocol::proto::latest::cluster_service_client::ClusterServiceClient;
+use strongroom_protocol::proto::cluster_service_client::ClusterServiceClient;
 use strongroom_util::mutex::lock;
 use tonic::{Code, Status};
 

@@ -9,7 +9,6 @@ use strongroom_protocol::proto;
 use tonic::Code;
 use uuid::Uuid;
 
-use super::call::WithAdditions;
 use super::{Client, ClientError};
 
 /// An officer's decision about an exemption.
@@ -30,32 +29,21 @@ impl Client {
     /// Any [`ClientError`]. After [`ClientError::Unavailable`] the report may or may not be stored: repeating
     /// is safe.
     pub async fn put_compliance(&self, document: &str) -> Result<proto::PutComplianceResponse, ClientError> {
-        let stored = self.put_agent_report(document, None).await?;
-        Ok(proto::PutComplianceResponse { outcome: stored.outcome, index: stored.index })
+        self.put_agent_report(document, None).await
     }
 
     /// As [`Client::put_compliance`], with what an agent says of its `own` work. A node before 0.3.0 ignores that.
-    #[doc(hidden)]
     pub async fn put_agent_report(
         &self,
         document: &str,
         own: Option<&AgentReport>,
-    ) -> Result<proto::latest::PutComplianceResponse, ClientError> {
+    ) -> Result<proto::PutComplianceResponse, ClientError> {
         let agent_report = own.map(AgentReport::to_json).unwrap_or_default();
         let request =
-            proto::latest::PutComplianceRequest { document: document.to_owned(), agent_report, round: None };
+            proto::PutComplianceRequest { document: document.to_owned(), agent_report, round: None };
         let stored = self.call(|_| request.clone()).await?;
         self.note_waiting(stored.waiting_users.clone());
         Ok(stored)
-    }
-
-    /// As [`Client::compliance`], with what the agent of the machine has said.
-    #[doc(hidden)]
-    pub async fn compliance_with_agent(
-        &self,
-        request: &proto::GetComplianceRequest,
-    ) -> Result<proto::latest::GetComplianceResponse, ClientError> {
-        self.call(|_| WithAdditions(request.clone())).await
     }
 
     /// What is known of one machine, and its compliance now or at a time in the past.
@@ -130,7 +118,6 @@ impl Client {
 
     /// As [`Client::requirements`], with what the agent may change. That stays as it is `known` if the node is too old to
     /// say, or may lag.
-    #[doc(hidden)]
     pub async fn agent_requirements(
         &self,
         machine: &MachineId,
@@ -154,13 +141,12 @@ impl Client {
     }
 
     /// As [`Client::show_requirements`], with what the agent may change.
-    #[doc(hidden)]
     pub async fn show_all_requirements(
         &self,
         machine: &str,
         known_may_change: &str,
-    ) -> Result<proto::latest::MachineRequirements, ClientError> {
-        let request = |_| proto::latest::ShowRequirementsRequest {
+    ) -> Result<proto::MachineRequirements, ClientError> {
+        let request = |_| proto::ShowRequirementsRequest {
             machine: machine.to_owned(),
             known_may_change: known_may_change.to_owned(),
         };
@@ -169,7 +155,7 @@ impl Client {
 
     /// What the compliance policy demands of `machine`, as the node answers it.
     pub async fn show_requirements(&self, machine: &str) -> Result<proto::MachineRequirements, ClientError> {
-        self.call(|_| proto::ShowRequirementsRequest { machine: machine.to_owned() }).await
+        self.show_all_requirements(machine, "").await
     }
 
     /// Replaces version `replaces` of the compliance policy by the JSON document `policy`. Returns the new
@@ -189,17 +175,14 @@ impl Client {
 
 /// Reads a node's answer for an agent whose last `may_change` is `known`.
 pub(super) fn read_agent_requirements(
-    answer: proto::latest::MachineRequirements,
+    answer: proto::MachineRequirements,
     known: Option<MayChange>,
 ) -> latest::Requirements {
     latest::Requirements { may_change: read_may_change(&answer, known), released: read_requirements(answer) }
 }
 
 /// A word of a newer release allows nothing.
-fn read_may_change(
-    answer: &proto::latest::MachineRequirements,
-    known: Option<MayChange>,
-) -> Option<MayChange> {
+fn read_may_change(answer: &proto::MachineRequirements, known: Option<MayChange>) -> Option<MayChange> {
     match answer.may_change.as_str() {
         _ if !answer.knows_may_change => known,
         "" => None,
@@ -208,7 +191,7 @@ fn read_may_change(
 }
 
 /// Reads a node's answer. A word of a newer release never makes the requirements weaker.
-fn read_requirements(answer: proto::latest::MachineRequirements) -> Requirements {
+fn read_requirements(answer: proto::MachineRequirements) -> Requirements {
     let [os, fixed, removable] = [answer.os, answer.fixed, answer.removable].map(Option::unwrap_or_default);
     let cipher = |drive: &proto::DriveRequirements| match drive.minimum_cipher.as_str() {
         "" => None,
@@ -260,8 +243,7 @@ mod tests {
             ("newer", true, Some(MayChange::Nothing)),
         ] {
             let may_change = word.to_owned();
-            let answer =
-                proto::latest::MachineRequirements { may_change, knows_may_change, ..Default::default() };
+            let answer = proto::MachineRequirements { may_change, knows_may_change, ..Default::default() };
             assert_eq!(read_may_change(&answer, Some(MayChange::Passwords)), read);
         }
     }
@@ -270,7 +252,7 @@ mod tests {
     fn an_unknown_word_does_not_mean_any() {
         let os = proto::DriveRequirements { required: true, minimum_cipher: "newer".to_owned() };
         let os_protectors = vec!["newer".to_owned()];
-        let read = read_requirements(proto::latest::MachineRequirements {
+        let read = read_requirements(proto::MachineRequirements {
             os: Some(os),
             os_protectors,
             ..Default::default()

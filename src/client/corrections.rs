@@ -3,7 +3,6 @@
 use strongroom_protocol::proto::{self, CorrectionStep};
 use uuid::Uuid;
 
-use super::call::WithAdditions;
 use super::escrow_many::{MESSAGE_FULL_BYTES, RECORDS_PER_MESSAGE_MAX, bytes, imported_request};
 use super::{Client, ClientError, ImportedDeposit, Label};
 
@@ -14,15 +13,6 @@ impl Client {
         request: &proto::ChangeKeyRequest,
     ) -> Result<proto::MachineFacts, ClientError> {
         self.call(|request_id| proto::ChangeKeyRequest { request_id, ..request.clone() }).await
-    }
-
-    /// As [`Client::change_key`], with the reasons why people do or do not get the keys of the machine.
-    #[doc(hidden)]
-    pub async fn change_key_with_reasons(
-        &self,
-        request: &proto::ChangeKeyRequest,
-    ) -> Result<proto::latest::MachineFacts, ClientError> {
-        self.call(|request_id| WithAdditions(proto::ChangeKeyRequest { request_id, ..request.clone() })).await
     }
 
     /// A page of the machines that are retired or lost. `after` is empty for the first page.
@@ -55,9 +45,9 @@ impl Client {
     ) -> Result<CorrectionStep, ClientError> {
         let request =
             proto::UndoImportRequest { import: import.to_owned(), after: after.to_owned(), dry_run };
-        let step = self.call(|_| WithAdditions(request.clone())).await?;
-        self.note_waiting(step.waiting_users);
-        Ok(CorrectionStep { changes: step.changes, next: step.next })
+        let step = self.call(|_| request.clone()).await?;
+        self.note_waiting(step.waiting_users.clone());
+        Ok(step)
     }
 
     /// Whether the cluster has each of `keys`.

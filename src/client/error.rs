@@ -207,10 +207,6 @@ pub struct ErrorAnswer {
     pub status: Box<Status>,
 }
 
-/// The old name of [`ErrorAnswer`].
-#[deprecated(note = "use `ErrorAnswer`")]
-pub type Answer = ErrorAnswer;
-
 impl ErrorAnswer {
     fn new(status: Status, endpoint: &str) -> Self {
         let text = |key| {
@@ -250,10 +246,6 @@ pub struct EndpointTrouble {
     /// What happened.
     pub what: String,
 }
-
-/// The old name of [`EndpointTrouble`].
-#[deprecated(note = "use `EndpointTrouble`")]
-pub type Trouble = EndpointTrouble;
 
 impl EndpointTrouble {
     /// Trouble at `endpoint`.

@@ -6,20 +6,18 @@ use super::{Client, ClientError};
 
 impl Client {
     /// As [`Client::rotate_keyring`], but the cluster's own CA stays.
-    #[doc(hidden)]
     pub async fn rotate_data_key(&self) -> Result<u32, ClientError> {
         self.rotate(true, false).await
     }
 
     /// As [`Client::rotate_keyring`], and replaces the roots of the CA too.
-    #[doc(hidden)]
     pub async fn rotate_roots(&self) -> Result<u32, ClientError> {
         self.rotate(false, true).await
     }
 
     async fn rotate(&self, keeps_authority: bool, replaces_roots: bool) -> Result<u32, ClientError> {
         let request =
-            |request_id| proto::latest::RotateKeyringRequest { request_id, keeps_authority, replaces_roots };
+            |request_id| proto::RotateKeyringRequest { request_id, keeps_authority, replaces_roots };
         Ok(self.call(request).await?.key_version)
     }
 

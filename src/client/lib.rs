@@ -61,20 +61,14 @@ use self::attempts::Pool;
 pub use self::attempts::{ATTEMPT_MIN, ATTEMPT_TIMEOUT};
 pub use self::audit::AuditTrail;
 pub use self::backup::BackupDownload;
-use self::call::{Budget, UnaryRequest, WithAdditions};
+use self::call::{Budget, UnaryRequest};
 pub use self::compliance::ExemptionDecision;
-// The old name. No type alias: `use Decision::Grant` does not work through one.
-#[doc(hidden)]
-pub use self::compliance::ExemptionDecision as Decision;
 pub use self::endpoint::EndpointAddress;
-#[allow(deprecated)]
-pub use self::error::{Answer, Trouble};
 pub use self::error::{ClientError, EndpointTrouble, ErrorAnswer};
 pub use self::escrow_many::{BulkAnswer, BulkKept, BulkRefused, UNANSWERED_MAX};
 pub use self::machines::MachineNoted;
 pub use self::membership::MembershipChange;
 pub use self::report::Report;
-#[doc(hidden)]
 pub use self::round::{QuietAnswers, QuietRound};
 pub use self::salvage::Salvaged;
 
@@ -122,10 +116,6 @@ pub struct RecoveredKey {
     pub details: proto::RecoverResponse,
 }
 
-/// The old name of [`RecoveredKey`].
-#[deprecated(note = "use `RecoveredKey`")]
-pub type Recovered = RecoveredKey;
-
 /// A caller's connections to one cluster. Cheap to clone: clones share connections and measurements.
 #[derive(Clone)]
 pub struct Client {
@@ -133,7 +123,7 @@ pub struct Client {
     accepts_proofs: bool,
     /// The import that its bulk calls belong to, if several are one.
     import: Option<TraceId>,
-    waiting_users: Arc<Mutex<Option<proto::latest::WaitingUsers>>>,
+    waiting_users: Arc<Mutex<Option<proto::WaitingUsers>>>,
 }
 
 impl Client {
@@ -176,7 +166,7 @@ impl Client {
         let request =
             |id| proto::EscrowRequest { accepts_proof: self.accepts_proofs, ..escrow_request(id, deposit) };
         self.compare_clusters().await;
-        let response = self.call(|id| WithAdditions(request(id))).await?;
+        let response = self.call(request).await?;
         self.note_waiting(response.waiting_users);
         let missing =
             ClientError::Malformed { what: "the node accepted the key, but its response has no receipt" };
@@ -188,15 +178,6 @@ impl Client {
     /// Looks keys up; never returns a secret.
     pub async fn find(&self, request: &proto::FindRequest) -> Result<proto::FindResponse, ClientError> {
         self.call(|_| request.clone()).await
-    }
-
-    /// As [`Client::find`], and also says which of the machines are lost.
-    #[doc(hidden)]
-    pub async fn find_with_losses(
-        &self,
-        request: &proto::FindRequest,
-    ) -> Result<proto::latest::FindResponse, ClientError> {
-        self.call(|_| WithAdditions(request.clone())).await
     }
 
     /// Finds machines and their keys by a key id, or by a part of a name; never returns a secret.
@@ -222,19 +203,7 @@ impl Client {
         user: Option<&UserName>,
         package: bool,
     ) -> Result<RecoveredKey, ClientError> {
-        Ok(self.recover_with_warning(key_id, reason, user, package).await?.0)
-    }
-
-    /// As [`Client::recover_with`], with the warning for the advanced help desk.
-    #[doc(hidden)]
-    pub async fn recover_with_warning(
-        &self,
-        key_id: KeyId,
-        reason: &str,
-        user: Option<&UserName>,
-        package: bool,
-    ) -> Result<(RecoveredKey, proto::latest::RevealWarning), ClientError> {
-        self.call(|id| WithAdditions(recover_request(id, key_id, reason, user, package))).await.map(recovered)
+        self.call(|id| recover_request(id, key_id, reason, user, package)).await.map(recovered)
     }
 
     /// Challenges every member to prove that it holds this key and can open it. With `secret`, also checks
@@ -293,20 +262,12 @@ impl Client {
     /// The cluster as the answering node sees it. A node that belongs to no cluster is used only if no other
     /// one answers.
     pub async fn status(&self) -> Result<proto::StatusResponse, ClientError> {
-        Ok(self.status_with_additions().await?.0)
-    }
-
-    /// As [`Client::status`], with the round trips between the nodes and the steps for each warning.
-    #[doc(hidden)]
-    pub async fn status_with_additions(
-        &self,
-    ) -> Result<(proto::StatusResponse, proto::latest::StatusAdditions), ClientError> {
         let outsider = Mutex::new(None);
         let has_others = self.pool.endpoints() > 1;
         let ask = |channel, budget: Budget| {
             let outsider = &outsider;
             async move {
-                let mut node = proto::latest::cluster_service_client::ClusterServiceClient::new(channel);
+                let mut node = proto::cluster_service_client::ClusterServiceClient::new(channel);
                 let response = node.status(budget.bounded(proto::StatusRequest {})).await?;
                 if has_others && response.get_ref().cluster.is_empty() {
                     *lock(outsider) = Some(response.into_inner());
@@ -318,11 +279,10 @@ impl Client {
         let answer = self.pool.call(TraceId::draw(), ask).await;
         let outsider = lock(&outsider).take();
         match (answer, outsider) {
-            (Err(ClientError::Unavailable { .. }), Some(outsider)) => Ok(outsider.split()),
-            (Ok(status), _) => {
-                let (mut status, additions) = status.split();
+            (Err(ClientError::Unavailable { .. }), Some(outsider)) => Ok(outsider),
+            (Ok(mut status), _) => {
                 self.pool.clusters.warn(&mut status);
-                Ok((status, additions))
+                Ok(status)
             }
             (Err(error), _) => Err(error),
         }
@@ -336,7 +296,10 @@ impl Client {
     /// Replaces the data key by a new one, and returns its version. Stored keys are resealed in the
     /// background. The cluster's own CA changes too.
     pub async fn rotate_keyring(&self) -> Result<u32, ClientError> {
-        Ok(self.call(|request_id| proto::RotateKeyringRequest { request_id }).await?.key_version)
+        Ok(self
+            .call(|request_id| proto::RotateKeyringRequest { request_id, ..Default::default() })
+            .await?
+            .key_version)
     }
 }
 
@@ -372,14 +335,13 @@ fn recover_request(
     }
 }
 
-fn recovered(response: proto::latest::RecoverResponse) -> (RecoveredKey, proto::latest::RevealWarning) {
-    let (mut details, warning) = response.split();
+fn recovered(mut details: proto::RecoverResponse) -> RecoveredKey {
     let secret = Secret::new(std::mem::take(&mut details.secret).into());
     let package = Secret::new(std::mem::take(&mut details.package).into());
     let package = Some(package).filter(|package| !package.expose().is_empty());
     // A malformed receipt is no reason to withhold the key.
     let receipt = details.receipt.take().and_then(|receipt| receipt.try_into().ok());
-    (RecoveredKey { secret, package, receipt, details }, warning)
+    RecoveredKey { secret, package, receipt, details }
 }
 
 #[cfg(test)]

@@ -5,13 +5,13 @@ use futures_util::stream::{Stream, StreamExt as _};
 use strongroom_domain::machines::inventory::ImportedMachine;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::metadata::TraceId;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
+use strongroom_protocol::proto::{
     CountImportRequest, CountImportResponse, ForeseenRow, JoinSourcesRequest, JoinedRow, SourceRow,
 };
-use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
 use tonic::Code;
 
-use super::call::{Compared, WithAdditions};
+use super::call::Compared;
 use super::{BulkRefused, Client, ClientError, Label};
 
 /// Most machines of one message: it fits a node's limit even with every field at its maximum.
@@ -74,11 +74,11 @@ impl Client {
             let (tags, machines): (Vec<T>, Vec<_>) = chunk.into_iter().unzip();
             let request = ImportMachinesRequest { machines: machines.into_iter().map(message).collect() };
             let trace = trace.clone();
-            async move { (tags, self.call_as(trace, |_| WithAdditions(request.clone())).await) }
+            async move { (tags, self.call_as(trace, |_| request.clone()).await) }
         });
         let mut messages = std::pin::pin!(messages.buffered(MESSAGES_UNDER_WAY_MAX));
         while let Some((tags, response)) = messages.next().await {
-            let proto::latest::ImportMachinesResponse { answers, waiting_users, .. } = response?;
+            let proto::ImportMachinesResponse { answers, waiting_users, .. } = response?;
             self.note_waiting(waiting_users);
             if answers.len() != tags.len() {
                 let what = "the node's response does not match the list of computers that was sent";
@@ -92,7 +92,6 @@ impl Client {
     }
 
     /// For each machine, whether the cluster knows all of it. It changes nothing.
-    #[doc(hidden)]
     pub async fn knows_machines(
         &self,
         machines: &[(ImportedMachine, Label)],
@@ -112,7 +111,6 @@ impl Client {
     }
 
     /// Joins `rows` by their source's id. Returns an answer for each, or none if the cluster cannot do that.
-    #[doc(hidden)]
     pub async fn join_sources(
         &self,
         rows: Vec<SourceRow>,
@@ -126,7 +124,6 @@ impl Client {
 
     /// The changes of this import so far, and those with `rows`, each of which may have the date of its key. They are absent if the
     /// cluster does not count them.
-    #[doc(hidden)]
     pub async fn count_import(
         &self,
         rows: &[(Option<Timestamp>, (ImportedMachine, Label))],

@@ -5,9 +5,7 @@ use std::collections::HashMap;
 use strongroom_domain::values::ids::RequestId;
 use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
-use strongroom_protocol::proto::latest::{
-    AskManyRequest, AskManyResponse, RevealManyRequest, RevealManyResponse,
-};
+use strongroom_protocol::proto::{AskManyRequest, AskManyResponse, RevealManyRequest, RevealManyResponse};
 
 use super::{Client, ClientError};
 
@@ -18,7 +16,6 @@ const NAME_FRAME_BYTES: usize = 4;
 
 impl Client {
     /// Asks a second person for the keys of many machines. Asking again returns the same request, granted or not.
-    #[doc(hidden)]
     pub async fn ask_many(&self, asked: &AskManyRequest) -> Result<AskManyResponse, ClientError> {
         let parts = parts_of(&asked.machines, &asked.serials);
         let names = Vec::from_iter(asked.machines.iter().map(String::as_bytes));
@@ -48,7 +45,6 @@ impl Client {
     }
 
     /// The next keys of the granted request `id`. `after` is empty for the first page. Each secret is wiped when it is dropped.
-    #[doc(hidden)]
     pub async fn reveal_many(
         &self,
         id: &str,

@@ -43,12 +43,11 @@ impl Client {
     }
 
     /// Tells one node that another member now has its peer service at `peer_address`. Returns the id of that member.
-    #[doc(hidden)]
     pub async fn locate_member(&self, peer_address: &str) -> Result<u64, ClientError> {
         let send = |channel, budget: Budget| {
             let request =
-                budget.bounded(proto::latest::LocateMemberRequest { peer_address: peer_address.to_owned() });
-            let mut node = proto::latest::cluster_service_client::ClusterServiceClient::new(channel);
+                budget.bounded(proto::LocateMemberRequest { peer_address: peer_address.to_owned() });
+            let mut node = proto::cluster_service_client::ClusterServiceClient::new(channel);
             async move { node.locate_member(request).await }
         };
         Ok(self.pool.call(TraceId::draw(), send).await?.node)

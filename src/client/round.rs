@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 
 use strongroom_domain::latest::{AgentReport, MayChange, Requirements};
 use strongroom_domain::values::ids::MachineId;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{Directory, RotationKey};
+use strongroom_protocol::proto::{
     KeyInUse, PutComplianceRequest, RoundAnswers, RoundQuestions, ShowRequirementsRequest,
 };
-use strongroom_protocol::proto::{Directory, RotationKey};
 use strongroom_protocol::signed::receipt::Receipt;
 
 use super::compliance::read_agent_requirements;
@@ -42,21 +42,18 @@ pub struct QuietAnswers {
 impl Client {
     /// Lets a comparison of clusters begin at one node, and end there if its members are at all endpoints. Otherwise the
     /// comparison takes up to three seconds longer.
-    #[doc(hidden)]
     pub fn compare_at_one_node_first(&self) {
         self.pool.asks_one_first.store(true, Ordering::Relaxed);
     }
 
     /// Waits in the line of a crowded node until it has a connection: three times as long as a call may take. Each attempt that
     /// a crowd gives up costs both sides a part of a handshake. A node that hangs costs all that time, so nobody may be waiting.
-    #[doc(hidden)]
     pub async fn wait_for_turn(&self) {
         Box::pin(self.pool.wait_for_turn()).await;
     }
 
     /// Sends the report, and asks everything else of a round with it. `None` from a node before 0.3.0, or of another
     /// cluster: the round then needs all its calls, including the report.
-    #[doc(hidden)]
     pub async fn quiet_round(&self, round: &QuietRound) -> Result<Option<QuietAnswers>, ClientError> {
         let key = |receipt: &Receipt| KeyInUse {
             key_id: receipt.key_id.to_string(),

@@ -11,8 +11,8 @@ use strongroom_domain::values::ids::KeyId;
 use strongroom_domain::values::sealed::package_bytes;
 use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 use strongroom_protocol::metadata::TraceId;
-use strongroom_protocol::proto::latest::{ChangeAnswer, SalvageChangesRequest, SalvageKeyringRequest};
 use strongroom_protocol::proto::salvage_answer::Answer as SalvageResult;
+use strongroom_protocol::proto::{ChangeAnswer, SalvageChangesRequest, SalvageKeyringRequest};
 use strongroom_protocol::proto::{KeptKey, SalvageAnswer, SalvageRequest, SeenUser};
 
 use super::{BulkRefused, Client, ClientError, Deposit, escrow_request};
@@ -56,7 +56,6 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::salvage`].
-    #[doc(hidden)]
     pub async fn salvage_changes(
         &self,
         keyring: &[u8; 32],
@@ -81,7 +80,6 @@ impl Client {
     ///
     /// # Errors
     /// Any [`ClientError`].
-    #[doc(hidden)]
     pub async fn sealed_keyring(&self) -> Result<Vec<u8>, ClientError> {
         Ok(self.call(|_| SalvageKeyringRequest {}).await?.age_file)
     }

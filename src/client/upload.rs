@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use strongroom_protocol::metadata::TraceId;
-use strongroom_protocol::proto::latest::compliance_service_client::ComplianceServiceClient;
-use strongroom_protocol::proto::latest::{PutManyRequest, PutManyResponse, UploadOutcome};
+use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
+use strongroom_protocol::proto::{PutManyRequest, PutManyResponse, UploadOutcome};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};

@@ -1,7 +1,7 @@
 //! The changes that two-person control has left out of an importer's calls. Those calls succeed, because
 //! everything else in them takes effect.
 
-use strongroom_protocol::proto::latest::WaitingUsers;
+use strongroom_protocol::proto::WaitingUsers;
 use strongroom_util::mutex::lock;
 
 use super::Client;
@@ -11,7 +11,6 @@ const COUNT_DIGITS: usize = 8;
 
 impl Client {
     /// The newest request that lists changes which were left out of the calls of this client or its clones.
-    #[doc(hidden)]
     pub fn waiting_users(&self) -> Option<WaitingUsers> {
         lock(&self.waiting_users).clone()
     }

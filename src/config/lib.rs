@@ -32,7 +32,6 @@ use strongroom_domain::values::ids::{ClusterName, Invalid, NodeId};
 pub use self::agent::{AGENT_CONFIG_FILE, AgentSettings};
 pub use self::backup::{BackupSettings, Period};
 pub use self::checkin::{CheckinSettings, FleetKey};
-#[doc(hidden)]
 pub use self::directory::{DirectorySettings, controller_url};
 pub use self::identity::IdentityFile;
 pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};

@@ -101,13 +101,11 @@ impl Loaded {
     }
 
     /// The section `[directory]`. It stands beside [`Config`], whose fields are fixed.
-    #[doc(hidden)]
     pub fn directory(&self) -> Option<&DirectorySettings> {
         self.directory.as_ref()
     }
 
     /// The setting `status.ignore`: the checks that the node leaves out.
-    #[doc(hidden)]
     pub fn ignored_checks(&self) -> &[String] {
         &self.ignored_checks
     }

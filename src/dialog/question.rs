@@ -70,7 +70,6 @@ pub enum Topic {
 
 impl Topic {
     /// The topics that the agent for Windows asks about.
-    #[doc(hidden)]
     pub const ON_WINDOWS: [Self; 6] = [
         Self::Encrypt,
         Self::ChoosePin,

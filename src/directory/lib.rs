@@ -15,7 +15,6 @@ mod connection;
 mod entry;
 mod member;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod mock;
 mod restrictions;
 #[cfg(test)]

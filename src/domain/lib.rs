@@ -38,27 +38,19 @@ pub mod cluster;
 pub mod command;
 pub mod compliance;
 pub mod keys;
-#[doc(hidden)]
 pub mod latest;
 mod legacy;
 pub mod machines;
-#[doc(hidden)]
 pub mod mutation;
-#[doc(hidden)]
 pub mod order;
 pub mod policy;
 mod released;
 pub mod reports;
-#[doc(hidden)]
 pub mod salvage;
 pub mod state;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod testing;
 pub mod values;
-
-#[doc(inline)]
-pub use crate::released::paths::*;
 
 #[cfg(test)]
 mod tests;

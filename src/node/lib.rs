@@ -28,7 +28,6 @@ mod key_cause;
 pub mod metrics;
 pub mod notify;
 pub mod raft;
-mod released;
 pub mod seal;
 pub mod server;
 pub mod service;

@@ -1,7 +1,5 @@
 //! Compiles `proto/` with protox, so that no `protoc` is needed.
 
-mod build_forms;
-
 use std::path::PathBuf;
 
 use prost_types::FileDescriptorSet;
@@ -196,19 +194,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".strongroom.v1.RevealedKey")
         .boxed(".strongroom.v1.peer.RelayedKey.response")
         .skip_debug(SECRET_MESSAGES);
-    let config = printed(config, &descriptors);
-    config.clone().compile_fds(build_forms::released(&public))?;
+    printed(config, &descriptors).compile_fds(descriptors)?;
 
-    let (mut latest, shared) = build_forms::latest(&public);
-    // Nodes pass requests on with their added fields.
-    latest.file.extend(descriptors.file.into_iter().filter(|file| file.name().ends_with("peer.proto")));
-    std::fs::create_dir_all(out.join("latest"))?;
-    let share = |config: Builder, name| {
-        config.extern_path(format!("{PACKAGE}{name}"), format!("crate::proto::{name}"))
-    };
-    shared.iter().fold(config, share).out_dir(out.join("latest")).compile_fds(latest)?;
-
-    for file in ["strongroom.v1.rs", "latest/strongroom.v1.rs", "latest/strongroom.v1.peer.rs"] {
+    for file in ["strongroom.v1.rs", "strongroom.v1.peer.rs"] {
         std::fs::write(out.join(file), with_erased_calls(&std::fs::read_to_string(out.join(file))?))?;
     }
     Ok(())

@@ -4,8 +4,6 @@ pub mod clock;
 mod erased;
 pub mod metadata;
 pub mod proto;
-mod released;
 pub mod signed;
 pub mod tls;
-#[doc(hidden)]
 pub mod wording;

@@ -19,17 +19,14 @@ pub const DEGRADED_KEY: &str = "strongroom-degraded";
 /// Metadata key of the request for approval that a reveal or a guarded command waits for.
 pub const APPROVAL_KEY: &str = "strongroom-approval";
 /// Metadata key of the cause of a denial, in the form of `AuditLine.denial`.
-#[doc(hidden)]
 pub const DENIAL_KEY: &str = "strongroom-denial";
 /// Metadata key of the exact cause for which a named user was refused a key, in the form of `KeyAnswer.explanation`.
-#[doc(hidden)]
 pub const EXPLANATION_KEY: &str = "strongroom-explanation";
 /// Metadata key of a hint on what the caller can do.
 pub const HINT_KEY: &str = "strongroom-hint";
 /// Metadata key that marks an error before anything was begun: the request had no effect.
 pub const NOT_BEGUN_KEY: &str = "strongroom-not-begun";
 /// Metadata key of the seconds after which a busy node wants to be asked again, as in the HTTP header of that name.
-#[doc(hidden)]
 pub const RETRY_AFTER_KEY: &str = "retry-after";
 /// Metadata key that tells a node that it was removed.
 pub const REMOVED_KEY: &str = "strongroom-removed";

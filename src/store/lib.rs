@@ -97,7 +97,6 @@
 //! | [`staging`] | filling an empty data directory from a backup |
 
 pub mod applied;
-#[doc(hidden)]
 pub mod aside;
 pub mod block;
 pub mod census;
@@ -125,7 +124,6 @@ pub mod recovery;
 pub mod remains;
 mod removal;
 pub mod replaced;
-#[doc(hidden)]
 pub mod reserve;
 pub mod scan;
 mod scrub;
@@ -265,7 +263,6 @@ pub fn is_of_the_disk(error: &io::Error) -> bool {
 }
 
 /// An error of the file system, followed by what to do about it. Other errors bring their own advice.
-#[doc(hidden)]
 pub fn with_advice(error: &io::Error) -> String {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied, ReadOnlyFilesystem, StorageFull};
     let cause = strongroom_util::error::without_number(error);

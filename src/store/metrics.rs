@@ -57,7 +57,6 @@ label! {
 }
 
 /// Counts of reads and writes since the state was opened. Clones share them.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct StateWork {
     /// Lookups of a row or a range of rows. Those of a table's only row, which is always in memory, do not count.
@@ -70,7 +69,6 @@ pub struct StateWork {
 
 label! {
     /// Who reads the state.
-    #[doc(hidden)]
     Reader, "reader" {
         /// A log entry, while it is applied.
         Apply = "apply",

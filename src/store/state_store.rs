@@ -151,7 +151,6 @@ impl StateStore {
 
     /// As [`StateStore::open`], while another thread opens the `snapshots`. With a large fleet, opening sled and hashing the
     /// newest snapshot each take seconds.
-    #[doc(hidden)]
     pub fn open_beside(
         dir: &Path,
         options: &StateStoreOptions,
@@ -235,7 +234,6 @@ impl StateStore {
     }
 
     /// The reads and writes so far.
-    #[doc(hidden)]
     pub fn work(&self) -> &StateWork {
         &self.0.shared.work
     }
@@ -439,28 +437,6 @@ impl StateStore {
             }
             for (position, record) in records {
                 self.apply_next(position, decode_payload(position, &record)?)?;
-            }
-        }
-    }
-
-    /// The state as it would be with every entry of `log`, committed or not. Changes nothing. Blocks.
-    ///
-    /// # Errors
-    /// As [`StateStore::apply`]; [`StoreError::Log`] if the log cannot be read.
-    #[deprecated(note = "`server::offline::OfflineDisk` reads the keys of a stopped node")]
-    pub fn preview(&self, log: &Log) -> Result<Transaction, StoreError> {
-        let mut next = self.applied_index() + 1;
-        let mut preview = Transaction::over(self.view()?);
-        loop {
-            let records = log.read_blocking(next, u64::MAX, REPLAY_MAX_BYTES).map_err(StoreError::Log)?;
-            let Some((last, _)) = records.last() else { return Ok(preview) };
-            next = last.index + 1;
-            for (position, record) in &records {
-                if let Payload::Commands(commands) = decode_payload(*position, record)? {
-                    for bytes in commands {
-                        decode_command(*position, bytes)?.apply(&mut preview, *position)?;
-                    }
-                }
             }
         }
     }

@@ -150,12 +150,6 @@ impl WatermarkFile {
         self.last().watermark
     }
 
-    #[deprecated(note = "use `watermark`")]
-    #[doc(hidden)]
-    pub fn mark(&self) -> LogWatermark {
-        self.watermark()
-    }
-
     /// Raises the watermark after a vote of `term` is on the disk.
     pub(super) fn voted(&self, term: u64) {
         self.raise(|watermark| watermark.term = watermark.term.max(term));

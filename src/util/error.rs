@@ -34,7 +34,6 @@ pub fn add_causes(text: &mut String, mut cause: Option<&dyn Error>, informative:
 }
 
 /// The text of an error without the operating system's error numbers, as in "(os error 17)".
-#[doc(hidden)]
 pub fn without_number(error: &(impl Display + ?Sized)) -> String {
     let text = error.to_string();
     let mut parts = text.split(" (os error ");

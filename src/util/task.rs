@@ -30,13 +30,11 @@ pub fn spawn_blocking<T: Send + 'static>(
 }
 
 /// Runs `task` so that a panic in blocking work that it waits for becomes its own panic. Elsewhere that is an error.
-#[doc(hidden)]
 pub fn passing_on_panics<F: Future>(task: F) -> impl Future<Output = F::Output> {
     PASSES_ON_PANICS.scope((), task)
 }
 
 /// Resumes a caught `panic` inside [`passing_on_panics`]. Elsewhere it returns.
-#[doc(hidden)]
 pub fn pass_on_panic(panic: Box<dyn Any + Send>) {
     if PASSES_ON_PANICS.try_with(|()| ()).is_ok() {
         resume_unwind(panic);
@@ -44,7 +42,6 @@ pub fn pass_on_panic(panic: Box<dyn Any + Send>) {
 }
 
 /// As [`pass_on_panic`], for the error of a task.
-#[doc(hidden)]
 pub fn pass_on_join_error(error: JoinError) -> JoinError {
     if error.is_panic() && PASSES_ON_PANICS.try_with(|()| ()).is_ok() {
         resume_unwind(error.into_panic());

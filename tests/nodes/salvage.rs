@@ -226,27 +226,3 @@ async fn a_node_takes_back_no_secret_that_the_cluster_never_had() {
     }
     assert_eq!(answers.answers.len(), 2);
 }
-
-#[tokio::test(flavor = "multi_thread")]
-#[allow(deprecated)]
-async fn the_offline_reader_of_the_released_library_opens_every_key() {
-    let mut test = one_node().await;
-    escrow(&test, &[1], 1, 3).await;
-    assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
-    let (disk, identity) = (data(&test, 1), test.cluster.layout().offline_identity());
-    let copy = strongroom::server::offline::OfflineCopy::open(&disk, &identity).await.expect("it opens");
-
-    let keys = copy.page(None).expect("a page");
-    assert_eq!(keys.len(), 3);
-    assert_eq!(copy.page(Some(keys[0].id)).expect("a page"), keys[1..]);
-    assert_eq!(copy.page(Some(keys[2].id)).expect("a page"), []);
-    let states: Vec<_> = copy.states().expect("states").map(|state| state.expect("a state")).collect();
-    assert_eq!(states.len(), 1);
-    for escrowed in (1..=3).map(deposit) {
-        let key = keys.iter().find(|key| key.machine == escrowed.machine).expect("the key");
-        assert_eq!(copy.open_key(key).expect("opened").secret.expose(), escrowed.secret.expose());
-        let lost = states[0].lost_key(key.clone()).expect("opened");
-        assert_eq!(lost.opened.secret.expose(), escrowed.secret.expose());
-    }
-    copy.close().await.expect("closed");
-}

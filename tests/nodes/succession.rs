@@ -15,7 +15,7 @@ use strongroom::domain::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
 use strongroom::domain::values::sealed::{Fingerprint, Sealed};
 use strongroom::domain::values::secrets::SecretKind;
 use strongroom::local_cluster::ClusterPlan;
-use strongroom::proto::latest::ClusterOrigin;
+use strongroom::proto::ClusterOrigin;
 use strongroom::proto::peer::{HandOverRequest, Introduction};
 use strongroom::proto::{ClusterFork, FindRequest, StatusResponse};
 use strongroom::seal::{Keyring, NodeKey};

@@ -54,8 +54,6 @@ pub use self::state::BitLockerVolume;
 pub(crate) use self::system::volume_path;
 pub use self::system::{Drive, Fault, Outputs, Value, Windows};
 use crate::Agent;
-#[doc(hidden)]
-pub use crate::released::Desk;
 pub use crate::report::MachineFacts;
 pub use crate::uplink::{Cluster, KnownKey};
 

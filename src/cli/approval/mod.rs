@@ -10,7 +10,7 @@ use clap::{Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use strongroom_client::{Client, ClientError};
 use strongroom_protocol::proto::json::JournalReport;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     Approval, GuardedRequest, ListApprovalsResponse, ListRequestsResponse, RequestedMachine,
 };
 use strongroom_protocol::proto::{Consistency, DecideApprovalResponse};
@@ -156,10 +156,8 @@ async fn look_up(client: &Client, id: Uuid) -> Option<GuardedRequest> {
 
 /// As [`look_up`], for a reveal.
 async fn look_up_reveal(client: &Client, id: Uuid) -> Option<Approval> {
-    let listed = tokio::time::timeout(LOOKUP_TIMEOUT, client.approvals_with_causes(Consistency::Local))
-        .await
-        .ok()?
-        .ok()?;
+    let listed =
+        tokio::time::timeout(LOOKUP_TIMEOUT, client.approvals(Consistency::Local)).await.ok()?.ok()?;
     let id = id.to_string();
     listed.approvals.into_iter().find(|reveal| reveal.id == id)
 }
@@ -176,7 +174,7 @@ fn decided_json(approval: Uuid, granted: bool, decided: &DecideApprovalResponse)
 impl Queue {
     /// The reveals are listed even if the rest is not: somebody who is locked out may wait for one of them.
     async fn read(client: &Client, consistency: Consistency, printer: Printer) -> Result<Self, ClientError> {
-        let reveals = client.approvals_with_causes(consistency).await?;
+        let reveals = client.approvals(consistency).await?;
         let others = match client.requests(consistency).await {
             Ok(others) => Some(others),
             // A node of an older release has no other requests.
@@ -222,7 +220,7 @@ impl Entry {
     async fn read(client: &Client, id: Uuid) -> Result<Self, ClientError> {
         let id = id.to_string();
         // Reveals come first, because any node lists them, also without a quorum.
-        let reveals = client.approvals_with_causes(Consistency::Local).await?.approvals;
+        let reveals = client.approvals(Consistency::Local).await?.approvals;
         if let Some(reveal) = reveals.into_iter().find(|reveal| reveal.id == id) {
             return Ok(Self::Reveal(reveal));
         }

@@ -1,5 +1,5 @@
 use strongroom_protocol::proto::Freshness;
-use strongroom_protocol::proto::latest::TwoPersonControl;
+use strongroom_protocol::proto::TwoPersonControl;
 
 use super::text::decided_where;
 use super::*;

@@ -1,7 +1,7 @@
 //! Requests and decisions in words.
 
 use strongroom_protocol::proto::DecideApprovalResponse;
-use strongroom_protocol::proto::latest::{Approval, GuardedRequest, RequestedMachine, TwoPersonControl};
+use strongroom_protocol::proto::{Approval, GuardedRequest, RequestedMachine, TwoPersonControl};
 use uuid::Uuid;
 
 use super::Queue;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::machines::reported::facts::SCHEMA;
 use strongroom_domain::values::ids::{MachineId, Timestamp};
-use strongroom_protocol::proto::latest as proto;
+use strongroom_protocol::proto;
 
 use super::args::{ReadArgs, time};
 use super::output::{facts, freshness, line, minute, wrapped};
@@ -54,7 +54,7 @@ impl ComplianceCommand {
                     min_index: read.min_index,
                     as_of_ms: as_of.map(|at| at.0),
                 };
-                let known = global.client()?.compliance_with_agent(&request).await?;
+                let known = global.client()?.compliance(&request).await?;
                 printer.result(&json_of(&known)?, || {
                     let mut parts = vec![computer_text(&known.columns, &known.rows)];
                     parts.extend(known.agent.iter().flat_map(agent_text));

@@ -7,8 +7,8 @@ use strongroom_domain::compliance::groups::GroupSettings;
 use strongroom_domain::compliance::policy::POLICY_MAX_BYTES;
 use strongroom_domain::latest::{self, MayChange};
 use strongroom_domain::machines::reported::words::{Cipher, VolumeKind};
+use strongroom_protocol::proto;
 use strongroom_protocol::proto::json::known;
-use strongroom_protocol::proto::latest as proto;
 
 use crate::cli::args::ConsistencyArgs;
 use crate::cli::output::{facts, freshness, minute, who};

@@ -146,7 +146,7 @@ struct UploadCounts {
     clock_ahead: u64,
     refused: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    waiting_users: Option<proto::latest::WaitingUsers>,
+    waiting_users: Option<proto::WaitingUsers>,
 }
 
 impl BulkUpload {

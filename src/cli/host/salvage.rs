@@ -16,7 +16,7 @@ use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_node::seal::{Keyring, OfflineIdentity};
 use strongroom_node::server::ServerError;
 use strongroom_node::server::offline::{LostKey, OfflineDisk};
-use strongroom_protocol::proto::latest::{ChangeAnswer, ChangeOutcome};
+use strongroom_protocol::proto::{ChangeAnswer, ChangeOutcome};
 use strongroom_util::error::chain;
 
 use super::disk::{KEEP_DISK, check_all_read, warn_of_unread};

@@ -6,7 +6,7 @@ use serde::Serialize;
 use strongroom_client::Client;
 use strongroom_domain::salvage::LostChange;
 use strongroom_node::server::offline::OfflineDisk;
-use strongroom_protocol::proto::latest::ChangeOutcome;
+use strongroom_protocol::proto::ChangeOutcome;
 use strongroom_protocol::wording;
 
 use crate::cli::Failure;

@@ -7,7 +7,7 @@ use strongroom_client::{Client, Label};
 use strongroom_domain::machines::inventory::ImportedMachine;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_domain::values::typed::lower;
-use strongroom_protocol::proto::latest::ImportChanges;
+use strongroom_protocol::proto::ImportChanges;
 
 /// Most rows of a dry run whose changes are counted.
 pub(super) const FORESEEN_MAX: usize = 500_000;

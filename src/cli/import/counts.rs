@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use strongroom_domain::values::ids::RequestId;
-use strongroom_protocol::proto::latest::{ImportChanges, WaitingUsers};
+use strongroom_protocol::proto::{ImportChanges, WaitingUsers};
 
 use super::people::PeopleCounts;
 use super::preview::Understood;

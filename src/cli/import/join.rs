@@ -5,7 +5,7 @@ use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::Renaming;
 use strongroom_domain::machines::inventory::ImportedMachine;
 use strongroom_domain::values::ids::{MachineId, UserName};
-use strongroom_protocol::proto::latest::{JoinedRow, SourceRow};
+use strongroom_protocol::proto::{JoinedRow, SourceRow};
 
 use super::run::{ImportRun, Purpose};
 use super::state::RecordLabel;

@@ -13,7 +13,7 @@ use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::clock::now;
-use strongroom_protocol::proto::latest::WaitingUsers;
+use strongroom_protocol::proto::WaitingUsers;
 
 use super::run::PRINTED_MAX;
 use super::source::{SourceFile, unreadable};

@@ -14,7 +14,7 @@ use strongroom_client::{BulkRefused, Client, ImportedDeposit, Label};
 use strongroom_domain::command::filing::{Renaming, RowNotes};
 use strongroom_domain::machines::inventory::ImportedMachine;
 use strongroom_domain::values::ids::{Invalid, MachineId, RequestId};
-use strongroom_protocol::proto::latest::{ImportChanges, WaitingUsers};
+use strongroom_protocol::proto::{ImportChanges, WaitingUsers};
 
 use super::changes::Counter;
 use super::counts::{ImportSummary, RecordCounts, text};

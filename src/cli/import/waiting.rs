@@ -1,6 +1,6 @@
 //! The end of an importer's command whose changes were left out for want of a second person.
 
-use strongroom_protocol::proto::latest::WaitingUsers;
+use strongroom_protocol::proto::WaitingUsers;
 
 use crate::cli::{Exit, Failure};
 

@@ -8,7 +8,7 @@ use strongroom_client::{Client, ClientError};
 use strongroom_domain::values::ids::MachineId;
 use strongroom_domain::values::typed::lower;
 use strongroom_protocol::proto::computer_list::{ListedComputer, Place, Purpose, TargetColumn};
-use strongroom_protocol::proto::latest::{ChangeMachineRequest, MachineFacts};
+use strongroom_protocol::proto::{ChangeMachineRequest, MachineFacts};
 use uuid::Uuid;
 
 use super::list::read;
@@ -71,7 +71,7 @@ impl Machines {
         let names = match (self.machine, self.from) {
             (Some(machine), _) => {
                 let warning = warning_about(vec![&request.target]).await;
-                let changed = client.change_machine_with_reasons(&of(machine.into())).await?;
+                let changed = client.change_machine(&of(machine.into())).await?;
                 print(&changed, dry_run, printer)?;
                 warning.inspect(|warning| printer.note(warning));
                 return Ok(());
@@ -185,7 +185,7 @@ async fn meant<'a>(
     let is_id = matches!(row.place, Place::Entry(_));
     let Some(serial) = &row.serial else { return Ok(Some((&row.name, is_id))) };
     for name in [&row.name, serial] {
-        match client.show_machine_with_reasons(name.as_str()).await {
+        match client.show_machine(name.as_str()).await {
             Ok(facts) if facts.serial.eq_ignore_ascii_case(serial.as_str()) => return Ok(Some((name, true))),
             Ok(facts) if facts.serial.is_empty() => return Ok(Some((name, is_id))),
             Ok(_) | Err(ClientError::NotFound(_) | ClientError::Invalid { .. }) => {}
@@ -197,9 +197,9 @@ async fn meant<'a>(
 
 /// A user who is already removed is no failure: a list may be repeated, or have several names of one person.
 async fn change_once(client: &Client, request: &ChangeMachineRequest) -> Result<MachineFacts, ClientError> {
-    match client.change_machine_with_reasons(request).await {
+    match client.change_machine(request).await {
         Err(error @ ClientError::NotFound(_)) if request.change == "remove-user" => {
-            let facts = client.show_machine_with_reasons(&request.machine).await?;
+            let facts = client.show_machine(&request.machine).await?;
             let mut removed = facts.assignments.iter().filter(|own| own.end_cause == "removed");
             if removed.any(|own| lower(&own.user) == lower(&request.target)) { Ok(facts) } else { Err(error) }
         }

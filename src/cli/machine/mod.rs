@@ -11,9 +11,7 @@ use serde_json::json;
 use strongroom_client::Client;
 use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::computer_list::TargetColumn;
-use strongroom_protocol::proto::latest::{
-    AssignmentFacts, ChangeMachineRequest, Departure, UnassignedMachine,
-};
+use strongroom_protocol::proto::{AssignmentFacts, ChangeMachineRequest, Departure, UnassignedMachine};
 
 use self::all::ListArgs;
 use self::many::Machines;
@@ -187,7 +185,7 @@ impl MachineCommand {
             Self::Unassigned => return unassigned(&client, printer).await,
             Self::List(args) => return args.run(&client, printer).await,
             Self::Show { machine } => {
-                return print(&client.show_machine_with_reasons(machine.as_str()).await?, false, printer);
+                return print(&client.show_machine(machine.as_str()).await?, false, printer);
             }
             Self::Device(DeviceCommand::Accept(args)) => (args.machines, "accept-device", args.device, None),
             Self::Device(DeviceCommand::Reject(args)) => (args.machines, "reject-device", args.device, None),

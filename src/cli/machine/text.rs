@@ -2,7 +2,7 @@
 
 use strongroom_domain::latest::Cause;
 use strongroom_domain::values::ids::Timestamp;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyAnswer, KeyFacts, MachineFacts, UserFacts,
 };
 use strongroom_util::shell;

@@ -13,7 +13,7 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use strongroom_domain::values::secret::Secret;
-use strongroom_protocol::proto::latest::{AskManyRequest, LeftOutKey, RevealManyResponse};
+use strongroom_protocol::proto::{AskManyRequest, LeftOutKey, RevealManyResponse};
 use strongroom_util::private_file;
 use zeroize::Zeroizing;
 

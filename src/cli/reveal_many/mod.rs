@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::json;
 use strongroom_client::Client;
 use strongroom_protocol::proto::key_list::{KeyList, SheetWords};
-use strongroom_protocol::proto::latest::{AskManyRequest, AskManyResponse};
+use strongroom_protocol::proto::{AskManyRequest, AskManyResponse};
 use strongroom_protocol::proto::{Freshness, computer_list};
 
 use self::file::{KeyFile, LeftOut, Purpose};

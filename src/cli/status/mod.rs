@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
-use strongroom_protocol::proto::latest::{FailingDuty, RevealWave, RoundTrip, WarningStep};
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
+use strongroom_protocol::proto::{FailingDuty, RevealWave, RoundTrip, WarningStep};
 
 use super::global::AsNode;
 use super::output::{age, cell, counted, facts, table, wrapped};
@@ -30,13 +30,12 @@ pub(super) struct StatusCommand {
 
 impl StatusCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let (status, added) =
-            self.how.ask(global, async |client| client.status_with_additions().await).await?;
-        let (steps, wave) = (added.steps.as_slice(), added.wave.as_ref());
-        let report = StatusReport::of(&status).with(&added.round_trips);
+        let status = self.how.ask(global, async |client| client.status().await).await?;
+        let (steps, wave) = (status.steps.as_slice(), status.wave.as_ref());
+        let report = StatusReport::of(&status).with(&status.round_trips);
         let report = StatusReport { steps, wave, shows_all_steps: self.steps, ..report }
-            .with_duties(&added.failing_duties)
-            .with_advice(&added.advice);
+            .with_duties(&status.failing_duties)
+            .with_advice(&status.advice);
         printer.result(&report, || report.text())
     }
 }

@@ -11,8 +11,8 @@ use strongroom_domain::values::ids::{KeyId, Timestamp};
 use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
-use strongroom_protocol::proto::latest::escrow_service_client::EscrowServiceClient;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
+use strongroom_protocol::proto::{
     EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest, RefusedRecord,
 };
 use strongroom_protocol::signed::parse_fingerprint;
@@ -106,7 +106,6 @@ impl Client {
     }
 
     /// As [`Client::escrow_labelled`]. `answered` also gets the machine of a key that is stored under another one than it names.
-    #[doc(hidden)]
     pub async fn import_keys<T: Send>(
         &self,
         deposits: impl Stream<Item = (T, (ImportedDeposit, Label))> + Unpin + Send,

@@ -81,7 +81,8 @@ impl EscrowService for Scripted {
                 let known: Vec<_> = message.records.iter().take(left).map(answer_to).collect();
                 left -= known.len();
                 if !known.is_empty() {
-                    let _ = answers.send(Ok(EscrowManyResponse { answers: known })).await;
+                    let _ =
+                        answers.send(Ok(EscrowManyResponse { answers: known, ..Default::default() })).await;
                 }
                 if left == 0 {
                     if let Script::Refused(_, code) = script {
@@ -100,6 +101,8 @@ impl EscrowService for Scripted {
         import_machines(ImportMachinesRequest) -> ImportMachinesResponse;
         rotation(RotationRequest) -> RotationResponse;
         salvage(SalvageRequest) -> SalvageResponse;
+        salvage_changes(SalvageChangesRequest) -> SalvageChangesResponse;
+        salvage_keyring(SalvageKeyringRequest) -> SalvageKeyringResponse;
     }
 }
 

@@ -51,7 +51,7 @@ impl EscrowService for NodeScript {
             node: format!("spiffe://{CLUSTER}/node/1"),
             ..proto::Receipt::default()
         };
-        Ok(Response::new(proto::EscrowResponse { receipt: Some(receipt) }))
+        Ok(Response::new(proto::EscrowResponse { receipt: Some(receipt), waiting_users: None }))
     }
 
     unused_methods! {
@@ -59,6 +59,8 @@ impl EscrowService for NodeScript {
         import_machines(ImportMachinesRequest) -> ImportMachinesResponse;
         rotation(RotationRequest) -> RotationResponse;
         salvage(SalvageRequest) -> SalvageResponse;
+        salvage_changes(SalvageChangesRequest) -> SalvageChangesResponse;
+        salvage_keyring(SalvageKeyringRequest) -> SalvageKeyringResponse;
     }
 
     type EscrowManyStream = futures_util::stream::Empty<Result<proto::EscrowManyResponse, Status>>;
@@ -82,8 +84,11 @@ impl RecoveryService for NodeScript {
     }
 
     unused_methods! {
+        ask_many(AskManyRequest) -> AskManyResponse;
         custody(CustodyRequest) -> CustodyResponse;
+        escalate(RecoverRequest) -> RecoverResponse;
         recover(RecoverRequest) -> RecoverResponse;
+        reveal_many(RevealManyRequest) -> RevealManyResponse;
         search(SearchRequest) -> SearchResponse;
     }
 }
@@ -109,6 +114,7 @@ impl ClusterService for NodeScript {
     }
 
     unused_methods! {
+        locate_member(LocateMemberRequest) -> LocateMemberResponse;
         origin(OriginRequest) -> ClusterOrigin;
     }
 

@@ -23,11 +23,9 @@
 //!
 //! `load` stands above `updates` because it uses them: a row of an older feature level is brought up to date whenever it is read.
 
-#[doc(hidden)]
 pub mod approvals;
 pub mod changes;
 pub(crate) mod computer;
-#[doc(hidden)]
 pub mod credentials;
 pub(crate) mod decision;
 pub mod disclosure;
@@ -36,11 +34,8 @@ pub mod lookup;
 pub(crate) mod matching;
 pub mod names;
 pub mod people;
-#[doc(hidden)]
 pub mod records;
 pub(crate) mod updates;
 
 #[doc(inline)]
 pub use self::records::machine_access::MachineAccess;
-#[doc(inline)]
-pub use crate::released::paths::access::*;

@@ -39,7 +39,6 @@ pub use self::compliance::exemption::EXEMPTION_REQUESTS_PER_HOUR_MAX;
 pub use self::keys::escrow::{DISPUTED_MAX, SEALED_OVERHEAD_MAX_BYTES};
 pub use self::keys::escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
 pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest};
-#[doc(hidden)]
 pub use self::machines::changes::{ForeseenRow, ImportChanges};
 pub use self::machines::inventory::MACHINES_PER_ENTRY_MAX;
 pub use self::machines::review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
@@ -69,7 +68,6 @@ use crate::legacy;
 pub use crate::policy::reason::{REASON_MAX_BYTES, check_reason};
 use crate::policy::{Operation, allows};
 pub use crate::released::command::apply;
-pub use crate::released::paths::apply::*;
 use crate::reports::lookup;
 use crate::state::cache::Cached;
 use crate::state::growth::{Cascading, Grown};
@@ -95,7 +93,6 @@ impl Command {
     }
 
     /// As [`Command::apply`]. The commands of one entry share their cache, so they decode the policy and the keyring only once.
-    #[doc(hidden)]
     pub fn apply_cached<S: State>(
         &self,
         state: &mut Cached<&mut S>,

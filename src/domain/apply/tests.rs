@@ -4,7 +4,7 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::access::approvals::reveal::Approval;
+use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::disclosure::DENIALS_PER_HOUR_MAX;
 use crate::audit::AuditEvent;
 use crate::command::requests::REQUESTS_MAX;

@@ -45,7 +45,6 @@ pub struct UnappliedKey {
 
 impl Unapplied {
     /// Adds the keys and the keyring of the command at `position`.
-    #[doc(hidden)]
     pub fn collect(&mut self, position: LogPosition, command: &Command) {
         self.collect_keyring(command);
         let action = match &command.action {
@@ -93,7 +92,6 @@ impl Unapplied {
     }
 
     /// Adds the keyring of a command, if it has one.
-    #[doc(hidden)]
     pub fn collect_keyring(&mut self, command: &Command) {
         let action = match &command.action {
             Grown::Released(action) => action,

@@ -20,7 +20,6 @@ const APPROVAL_DISTANCE_MAX: u64 = 16 * PAGE_RECORDS_MAX;
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-#[doc(hidden)]
 pub fn approver_of<S: Rows>(rows: &S, record: &AuditRecord) -> Result<Option<String>, StateError> {
     let to = record.sequence.saturating_sub(1);
     let Some(event) = record.event.released() else { return Ok(None) };
@@ -87,7 +86,6 @@ impl PolicyVersion {
     }
 
     /// Its JSON, if one of `records` sets it or it is version 0.
-    #[doc(hidden)]
     pub fn find_among(self, records: &[AuditRecord]) -> Option<String> {
         if self.number == 0 {
             return Some(self.written_out("{}"));

@@ -150,7 +150,6 @@ impl PeriodRecords {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    #[doc(hidden)]
     pub fn include<S: Rows>(
         &mut self,
         rows: &S,

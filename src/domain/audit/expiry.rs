@@ -65,7 +65,6 @@ impl AuditExpiry {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-#[doc(hidden)]
 pub fn last_due<S: Rows>(rows: &S, now: Timestamp) -> Result<Option<(AuditRecord, u32)>, StateError> {
     let expiry = lookup::audit_expiry(rows)?;
     if now < expiry.paused_until {

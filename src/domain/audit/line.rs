@@ -195,7 +195,6 @@ pub fn link(line: &str) -> Result<Link, Invalid> {
 ///
 /// # Errors
 /// [`Invalid`] if the line holds none that this release knows.
-#[doc(hidden)]
 pub fn read(line: &str) -> Result<(AuditRecord, [u8; 32]), Invalid> {
     let fields: RecordLine =
         serde_json::from_str(line).map_err(|error| json::unreadable("record", &json::fault(&error)))?;

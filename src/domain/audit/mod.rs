@@ -22,7 +22,6 @@
 
 pub mod check;
 pub mod context;
-#[doc(hidden)]
 pub mod earlier_releases;
 pub mod event;
 pub mod evidence;
@@ -32,7 +31,6 @@ pub mod hash;
 pub mod journal;
 pub mod key_requests;
 pub mod kind;
-#[doc(hidden)]
 pub mod latest;
 pub mod line;
 pub mod lookup;

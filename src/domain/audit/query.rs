@@ -227,7 +227,6 @@ impl Window {
 
     /// Reads the next page of at most [`PAGE_RECORDS_MAX`] records and removes it from the window. Returns
     /// those that match, in the order asked for.
-    #[doc(hidden)]
     pub fn next_records<S: Rows>(
         &mut self,
         rows: &S,

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use super::lookup;
 use crate::legacy;
-pub use crate::released::names::lineage::*;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
@@ -158,7 +157,6 @@ impl Origin {
 }
 
 /// What a node says of its cluster, so that two related clusters can tell which of them serves.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Standing {
     /// The cluster.

@@ -2,7 +2,6 @@
 
 pub mod deposit;
 pub mod filing;
-#[doc(hidden)]
 pub mod latest;
 mod level;
 mod reply;
@@ -31,7 +30,6 @@ use crate::keys::{KeyHistory, KeyRecord, KeyState};
 use crate::machines::inventory::ImportedMachine;
 use crate::machines::reported::MachineReport;
 pub use crate::released::command::Command;
-pub use crate::released::paths::command::*;
 use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::values::ids::{

@@ -133,7 +133,6 @@ pub(super) fn deciding_group<'a>(groups: &[&'a GroupSettings]) -> Option<&'a Gro
 
 impl GroupSettings {
     /// Overrides what agents may change.
-    #[doc(hidden)]
     pub fn may_change(&self) -> Option<MayChange> {
         self.may_change
     }

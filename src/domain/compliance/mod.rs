@@ -16,7 +16,6 @@ pub(crate) mod devices;
 pub mod exemption;
 pub mod findings;
 pub mod groups;
-#[doc(hidden)]
 pub mod latest;
 pub mod lookup;
 pub mod policy;
@@ -31,4 +30,3 @@ pub use self::policy::{CompliancePolicy, CompliancePolicyRecord};
 pub use self::requirements::Requirements;
 pub use self::verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
 pub use crate::machines::reported::words::{FindingKind, ReasonKind, Status};
-pub use crate::released::paths::compliance::*;

@@ -198,7 +198,6 @@ fn default_for_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
 }
 
 /// Whether these values of `os_protectors` make an agent ask for a PIN.
-#[doc(hidden)]
 pub fn asks_for_pin(accepted: &[Protector]) -> bool {
     accepted.contains(&Protector::TpmPin) && !accepted.contains(&Protector::Tpm)
 }

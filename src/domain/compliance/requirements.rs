@@ -70,7 +70,6 @@ impl Requirements {
 
 impl latest::Requirements {
     /// As [`Requirements::read`].
-    #[doc(hidden)]
     pub fn read<R: Rows>(
         rows: &R,
         machine: &MachineId,
@@ -80,7 +79,6 @@ impl latest::Requirements {
     }
 
     /// The same, for a caller that has read the `policy` in force.
-    #[doc(hidden)]
     pub fn by_policy<R: Rows>(
         policy: &latest::CompliancePolicy,
         rows: &R,

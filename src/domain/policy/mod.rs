@@ -5,7 +5,6 @@ pub mod document;
 mod domains;
 pub(crate) mod earlier;
 mod in_force;
-#[doc(hidden)]
 pub mod latest;
 pub mod lookup;
 pub mod patterns;

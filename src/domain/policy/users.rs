@@ -45,7 +45,6 @@ impl UserRules {
     }
 
     /// The patterns of `users.never`, as the officer wrote them.
-    #[doc(hidden)]
     pub fn never_as_written(&self) -> &[String] {
         &self.never
     }

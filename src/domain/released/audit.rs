@@ -50,7 +50,6 @@ pub struct StatedRecord {
 
 impl AuditRecord {
     /// Today's form.
-    #[doc(hidden)]
     pub fn to_latest(&self) -> latest::AuditRecord {
         let Self { sequence, previous, at, by, source, position, event } = self.clone();
         let added = match &event {

@@ -18,7 +18,6 @@ use crate::values::tally::Slots;
 
 impl DenialCause {
     /// The cause in the answer of a node. One before 0.3.0 sends no `code`, only the `message`.
-    #[doc(hidden)]
     pub fn received(code: Option<&str>, message: &str) -> Option<Self> {
         code.map_or_else(|| Self::of(message), Self::from_code)
     }

@@ -4,11 +4,8 @@
 //! [`paths`] has what has moved, and [`names`] what was renamed. `legacy` is the counterpart for behaviour: it names
 //! the rules of earlier feature levels.
 
-mod access;
 pub mod audit;
 pub mod command;
 pub mod disclosure;
-pub mod names;
-pub mod paths;
 mod reports;
 pub mod source;

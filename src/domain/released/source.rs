@@ -78,7 +78,6 @@ impl Members {
 
 impl Source {
     /// Reads the credential. A text that names none stays a part of the address.
-    #[doc(hidden)]
     pub fn parsed(self) -> latest::Source {
         let credential = match (self.device(), self.profile(), self.subject(), self.scope()) {
             (None, None, None, None) => return latest::Source::new(self.node, self.address),

@@ -76,13 +76,11 @@ impl Bundle {
     }
 
     /// Whether it is a Mac, by its keys or by its report.
-    #[doc(hidden)]
     pub fn is_mac(&self) -> bool {
         ModeSubject::is_mac(&self.keys, self.compliance.as_ref())
     }
 
     /// What decides about the mode of its agent.
-    #[doc(hidden)]
     pub fn mode_subject(&self) -> ModeSubject {
         let id = &self.machine.id;
         ModeSubject::listed(id, id, self.inventory.as_ref(), self.access.as_ref())

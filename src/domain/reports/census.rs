@@ -11,7 +11,6 @@ use crate::compliance::{CompliancePolicy, Finding, FindingKind, ReasonKind, Stat
 use crate::keys::{KeyRecord, KeyState};
 use crate::machines::inventory::Description;
 use crate::machines::reported::MachineState;
-pub use crate::released::names::census::*;
 use crate::values::ids::{MachineId, Timestamp, UserName};
 use crate::values::named::named;
 use crate::values::tally::DAY_MS;

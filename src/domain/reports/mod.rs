@@ -32,7 +32,6 @@ mod enterprise;
 mod findings;
 pub(super) mod judged;
 pub mod kept;
-#[doc(hidden)]
 pub mod latest;
 pub mod lookup;
 mod migration;
@@ -46,7 +45,6 @@ pub use self::bundle::{Bundle, without_secrets};
 use self::enterprise::Overview;
 use self::judged::JudgedMachine;
 use self::latest::FindingKind;
-#[doc(hidden)]
 pub use self::migration::MigrationStage;
 pub use self::query::{MachineFilter, MachinePattern, MachineQuery, RecoveryFilter, ReportKind};
 pub use self::recovery::AuditedRequest;
@@ -69,14 +67,12 @@ impl ReportBuilder {
     }
 
     /// Selects by these findings, and not by those of the filter.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_findings(self, findings: &[FindingKind]) -> Self {
         Self { findings: findings.to_vec(), ..self }
     }
 
     /// Adds the next machine, and returns its rows.
-    #[doc(hidden)]
     pub fn add_machine(&mut self, bundle: &latest::Bundle) -> Vec<Vec<Cell>> {
         let Some(judged) = JudgedMachine::new(bundle, &self.query, &self.policy) else { return Vec::new() };
         // The report on one machine is also for those that are out of use.

@@ -49,7 +49,6 @@ pub struct AuditedRequest<'a> {
 
 impl<'a> AuditedRequest<'a> {
     /// The request in `record`, if that is one.
-    #[doc(hidden)]
     pub fn in_record(record: &'a AuditRecord) -> Option<Self> {
         let AuditRecord { sequence, at, by, source, event, .. } = record;
         Self::in_event(event.released()?, *sequence, *at, by, source)
@@ -100,7 +99,6 @@ impl<'a> AuditedRequest<'a> {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    #[doc(hidden)]
     pub fn passes<R: Rows>(&self, rows: &R, filter: &RecoveryFilter) -> Result<bool, StateError> {
         let matches = self.matches(filter);
         match &filter.machine {

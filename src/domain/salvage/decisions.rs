@@ -54,7 +54,6 @@ impl AddedRow for LastEnding {
 
 /// The last log entry that purged a computer or erased a person. The log up to that entry still contains the deleted
 /// data. There is only one such row.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LastErasure {

@@ -55,10 +55,8 @@ impl FeatureLevel {
     /// Everything that version 0.2.0 adds. From here on, each release has one level.
     pub const VERSION_0_2: Self = Self(12);
     /// Everything that version 0.3.0 adds.
-    #[doc(hidden)]
     pub const VERSION_0_3: Self = Self(13);
     /// The rules that version 0.4.0 corrects. The module `legacy` lists them.
-    #[doc(hidden)]
     pub const VERSION_0_4: Self = Self(14);
     /// The highest level whose commands this release can apply.
     pub const SUPPORTED: Self = Self::VERSION_0_4;

@@ -12,11 +12,9 @@
 //! | `growth` | how a stored type gains fields and variants |
 //! | [`memory`] | a state in memory, for tests |
 
-#[doc(hidden)]
 pub mod cache;
 pub(crate) mod decision;
 pub mod features;
-#[doc(hidden)]
 pub mod growth;
 pub mod memory;
 pub(crate) mod message_pack;
@@ -34,7 +32,6 @@ pub trait Row: Serialize + DeserializeOwned {
     /// Its table.
     const TABLE: Table;
     /// How the [cache](cache::Cached) keeps it; `None` if it is read again each time.
-    #[doc(hidden)]
     const CACHING: Option<cache::Caching<Self>> = None;
     /// Its key within the table.
     fn key(&self) -> Vec<u8>;
@@ -53,7 +50,6 @@ pub trait Rows {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError>;
 
     /// As [`Rows::row`], for a caller that only looks at the row. A [cache](cache::Cached) then need not copy it.
-    #[doc(hidden)]
     fn shared<R: Row + Send + Sync + 'static>(&self, key: &[u8]) -> Result<Option<Arc<R>>, StateError> {
         Ok(self.row(key)?.map(Arc::new))
     }

@@ -19,7 +19,6 @@ pub mod sealed;
 pub mod secret;
 pub mod secrets;
 pub mod tally;
-#[doc(hidden)]
 pub mod text;
 pub mod times;
 pub mod typed;

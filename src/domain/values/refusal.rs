@@ -25,7 +25,6 @@ pub enum Refusal {
 
 impl Refusal {
     /// The refusal in words for people. Unlike its `Display`, they may change, so they must not be stored.
-    #[doc(hidden)]
     pub fn message(&self) -> String {
         match self {
             Self::Conflict(text) | Self::Denied(text) | Self::NotFound(text) => {

@@ -9,7 +9,6 @@ pub const HOUR_MS: u64 = 60 * 60 * 1_000;
 /// A day, in milliseconds.
 pub const DAY_MS: u64 = 24 * HOUR_MS;
 /// A request that takes two people can be granted and used for so many days.
-#[doc(hidden)]
 pub const REQUEST_DAYS: u64 = 7;
 /// Length of a slot, in milliseconds. An event counts until its whole slot is older than the limit looks
 /// back, so up to this much longer.

@@ -39,11 +39,9 @@ use strongroom_util::error::chain;
 use strongroom_util::task::pass_on_panic;
 
 pub use self::contents::BackupContents;
-#[doc(hidden)]
 pub use self::disk::DiskState;
 pub use self::file::Backup;
 pub use self::keeper::{BackupKeeper, FREEZE_MAX};
-#[doc(hidden)]
 pub use self::listing::{files_in, is_disk};
 pub(crate) use self::restore::restore_as;
 pub use self::restore::{FirstMember, restore};

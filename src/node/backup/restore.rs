@@ -72,12 +72,6 @@ impl BackupContents {
     pub fn check_space(&self, path: &std::path::Path) -> Result<(), StoreError> {
         super::folder::check_space(path, 4 * self.backup.snapshot.bytes())
     }
-
-    #[deprecated(note = "use `check_space`")]
-    #[doc(hidden)]
-    pub fn check_room(&self, path: &std::path::Path) -> Result<(), StoreError> {
-        self.check_space(path)
-    }
 }
 
 /// Copies the snapshot as if a peer had sent it. That checks its hash again, in case the file has changed.

@@ -3,20 +3,20 @@
 use futures_util::TryStreamExt as _;
 use futures_util::future::BoxFuture;
 use strongroom_domain::policy::Operation::{self, *};
-use strongroom_protocol::proto::latest as proto;
-use strongroom_protocol::proto::latest::access_service_server::AccessService;
-use strongroom_protocol::proto::latest::audit_service_server::AuditService;
-use strongroom_protocol::proto::latest::backup_service_server::BackupService;
-use strongroom_protocol::proto::latest::cluster_service_server::ClusterService;
-use strongroom_protocol::proto::latest::compliance_service_server::ComplianceService;
-use strongroom_protocol::proto::latest::correction_service_server::CorrectionService;
-use strongroom_protocol::proto::latest::enrolment_service_server::EnrolmentService;
-use strongroom_protocol::proto::latest::escrow_service_server::EscrowService;
-use strongroom_protocol::proto::latest::invitation_service_server::InvitationService;
-use strongroom_protocol::proto::latest::keyring_service_server::KeyringService;
-use strongroom_protocol::proto::latest::policy_service_server::PolicyService;
-use strongroom_protocol::proto::latest::portal_service_server::PortalService;
-use strongroom_protocol::proto::latest::recovery_service_server::RecoveryService;
+use strongroom_protocol::proto;
+use strongroom_protocol::proto::access_service_server::AccessService;
+use strongroom_protocol::proto::audit_service_server::AuditService;
+use strongroom_protocol::proto::backup_service_server::BackupService;
+use strongroom_protocol::proto::cluster_service_server::ClusterService;
+use strongroom_protocol::proto::compliance_service_server::ComplianceService;
+use strongroom_protocol::proto::correction_service_server::CorrectionService;
+use strongroom_protocol::proto::enrolment_service_server::EnrolmentService;
+use strongroom_protocol::proto::escrow_service_server::EscrowService;
+use strongroom_protocol::proto::invitation_service_server::InvitationService;
+use strongroom_protocol::proto::keyring_service_server::KeyringService;
+use strongroom_protocol::proto::policy_service_server::PolicyService;
+use strongroom_protocol::proto::portal_service_server::PortalService;
+use strongroom_protocol::proto::recovery_service_server::RecoveryService;
 use tonic::{Request, Response, Streaming};
 
 use super::audit_reader::reader_of;
@@ -139,11 +139,7 @@ adapter! {
         locate_member(LocateMemberRequest) -> LocateMemberResponse, ChangeMembership, Status;
         origin(OriginRequest) -> ClusterOrigin, Status;
         rotate_keyring(RotateKeyringRequest) -> RotateKeyringResponse, RotateKeyring;
-    }
-
-    async fn status(service, request: proto::StatusRequest) -> proto::StatusResponse {
-        let (caller, _) = split(service, request, &[Status])?;
-        Ok(Response::new(service.status_with_additions(&caller).await?))
+        status(StatusRequest) -> StatusResponse, Status;
     }
 
     type ChangeMembershipStream = StatusStream<proto::MemberProgress>;

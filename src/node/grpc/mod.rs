@@ -11,7 +11,6 @@
 mod adapters;
 mod audit_reader;
 pub mod authz;
-mod deprecated;
 pub mod peer;
 pub mod status;
 

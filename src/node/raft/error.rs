@@ -48,7 +48,6 @@ pub enum NodeError {
     #[error("the cluster's leader refused the request, and nothing was changed: {0}")]
     Declined(String),
     /// A rule of the domain denies the command of a person, such as one that waits for a second person.
-    #[doc(hidden)]
     #[error(transparent)]
     Denied(Denial),
     /// The cluster refuses this node: it is not a member, or no longer, or its certificate is revoked.

@@ -21,9 +21,6 @@ pub struct Node {
     pub membership: Membership,
     /// The background tasks.
     pub maintenance: Arc<Maintenance>,
-    #[doc(hidden)]
-    #[deprecated(note = "use `maintenance`")]
-    pub upkeep: Arc<Maintenance>,
 }
 
 impl Deref for Node {
@@ -54,8 +51,7 @@ impl Node {
         let consensus = Consensus::start(options, directory, storage, tls, key).await?;
         let membership = Membership::start(&consensus);
         let maintenance = Arc::new(Maintenance::start(&consensus, &membership, files));
-        #[allow(deprecated)]
-        Ok(Self { consensus, membership, upkeep: maintenance.clone(), maintenance })
+        Ok(Self { consensus, membership, maintenance })
     }
 
     /// Resolves when this node cannot go on, and returns the reason: openraft has stopped, the log of a

@@ -20,7 +20,6 @@ pub trait Opener {
     fn to_offline(&self) -> OfflineIdentity;
 
     /// The age file that it opens in the place of the `sealed` keyring.
-    #[doc(hidden)]
     fn readable<'a>(&'a self, sealed: &'a [u8]) -> &'a [u8] {
         sealed
     }

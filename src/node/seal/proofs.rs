@@ -8,7 +8,6 @@ use super::keyring::Keyring;
 
 impl Keyring {
     /// With it, root on a node may salvage without a profile.
-    #[doc(hidden)]
     pub fn salvage_proof(&self) -> [u8; 32] {
         self.prove(b"strongroom/salvage/v1\0")
     }

@@ -29,7 +29,6 @@ impl NodeKey {
     ///
     /// # Errors
     /// As [`Keyring::open`].
-    #[doc(hidden)]
     pub fn stand_in_for(&self, sealed: &[u8], offline: &impl Opener) -> Result<Vec<u8>, SealError> {
         let (age_file, _) = seal_file(&open_file(sealed, offline)?, &[self.recipient()])?;
         Ok([digest(&SHA256, sealed).as_ref(), &age_file].concat())

@@ -1,20 +1,20 @@
 //! The services on the API port and the peer port.
 
 use strongroom_protocol::proto::DESCRIPTORS;
-use strongroom_protocol::proto::latest::access_service_server::AccessServiceServer;
-use strongroom_protocol::proto::latest::audit_service_server::AuditServiceServer;
-use strongroom_protocol::proto::latest::backup_service_server::BackupServiceServer;
-use strongroom_protocol::proto::latest::cluster_service_server::ClusterServiceServer;
-use strongroom_protocol::proto::latest::compliance_service_server::ComplianceServiceServer;
-use strongroom_protocol::proto::latest::correction_service_server::CorrectionServiceServer;
-use strongroom_protocol::proto::latest::enrolment_service_server::EnrolmentServiceServer;
-use strongroom_protocol::proto::latest::escrow_service_server::EscrowServiceServer;
-use strongroom_protocol::proto::latest::invitation_service_server::InvitationServiceServer;
-use strongroom_protocol::proto::latest::keyring_service_server::KeyringServiceServer;
-use strongroom_protocol::proto::latest::policy_service_server::PolicyServiceServer;
-use strongroom_protocol::proto::latest::portal_service_server::PortalServiceServer;
-use strongroom_protocol::proto::latest::recovery_service_server::RecoveryServiceServer;
+use strongroom_protocol::proto::access_service_server::AccessServiceServer;
+use strongroom_protocol::proto::audit_service_server::AuditServiceServer;
+use strongroom_protocol::proto::backup_service_server::BackupServiceServer;
+use strongroom_protocol::proto::cluster_service_server::ClusterServiceServer;
+use strongroom_protocol::proto::compliance_service_server::ComplianceServiceServer;
+use strongroom_protocol::proto::correction_service_server::CorrectionServiceServer;
+use strongroom_protocol::proto::enrolment_service_server::EnrolmentServiceServer;
+use strongroom_protocol::proto::escrow_service_server::EscrowServiceServer;
+use strongroom_protocol::proto::invitation_service_server::InvitationServiceServer;
+use strongroom_protocol::proto::keyring_service_server::KeyringServiceServer;
 use strongroom_protocol::proto::peer::peer_service_server::PeerServiceServer;
+use strongroom_protocol::proto::policy_service_server::PolicyServiceServer;
+use strongroom_protocol::proto::portal_service_server::PortalServiceServer;
+use strongroom_protocol::proto::recovery_service_server::RecoveryServiceServer;
 use tonic::server::NamedService;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;

@@ -14,7 +14,6 @@ use crate::raft::NodeError;
 use crate::seal::{Keyring, NodeKey, OfflineIdentity, SealError};
 
 /// What to do about a node that does not get its identity.
-#[doc(hidden)]
 pub const UNSEAL_ADVICE: &str = "restore access to that key, for example by unsealing the key service that \
     holds it. If the key is lost, run `strongroom restore --identity -` on this host and enter the offline \
     identity (the disaster recovery key)";
@@ -89,7 +88,6 @@ pub fn plain_file(config: &Config) -> Option<PathBuf> {
 }
 
 /// The keyring on the disk of a member that is stopped.
-#[doc(hidden)]
 pub struct StoredKeyring {
     record: KeyringRecord,
     /// The recipients of the other nodes, and the offline ones.

@@ -4,7 +4,6 @@
 //! compiled again in each crate that awaits it.
 
 mod admin;
-#[doc(hidden)]
 pub mod admin_http;
 mod api;
 mod checks;
@@ -325,7 +324,6 @@ impl Server {
     }
 
     /// As [`Server::start`], with the domain whose accounts may sign in.
-    #[doc(hidden)]
     pub fn start_with<'a>(
         config: &'a Config,
         directory: Option<&'a DirectorySettings>,
@@ -383,7 +381,6 @@ impl Server {
     }
 
     /// Leaves out the checks that `status.ignore` names.
-    #[doc(hidden)]
     #[must_use]
     pub fn ignoring(mut self, checks: &[String]) -> Self {
         self.checks.ignored = checks.to_vec();

@@ -68,7 +68,6 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
 }
 
 /// The addresses that the node listens on, by setting.
-#[doc(hidden)]
 pub fn ports(config: &Config) -> impl Iterator<Item = (&'static str, SocketAddr)> {
     let (admin, api, peer) = (config.listen.admin, config.listen.api, config.listen.peer);
     let web = config.web.as_ref().map(|web| ("web.listen", web.listen));
@@ -87,7 +86,6 @@ pub fn ports_in_use(config: &Config) -> Vec<Invalid> {
 }
 
 /// As [`ports_in_use`], for the ports that a process of another user than `user` has.
-#[doc(hidden)]
 pub fn ports_of_other_users(config: &Config, user: u32) -> Vec<Invalid> {
     ports_taken(
         config,

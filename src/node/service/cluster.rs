@@ -7,13 +7,11 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{NodeId, Role, Timestamp};
-use strongroom_protocol::proto::latest::{
-    self, ClusterOrigin, FailingDuty, LocateMemberRequest, LocateMemberResponse, OriginRequest,
-    RotateKeyringRequest, StatusAdditions, WarningStep,
-};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::proto::{
-    MemberProgress, MembershipChange, NodeStatus, RotateKeyringResponse, StatusRequest, StatusResponse,
+    ClusterOrigin, FailingDuty, LocateMemberRequest, LocateMemberResponse, MemberProgress, MembershipChange,
+    NodeStatus, OriginRequest, RotateKeyringRequest, RotateKeyringResponse, StatusRequest, StatusResponse,
+    WarningStep,
 };
 
 use super::authz::Caller;
@@ -40,15 +38,7 @@ impl Service {
         caller: &Caller,
         _request: StatusRequest,
     ) -> Result<StatusResponse, ServiceError> {
-        Ok(self.status_with_additions(caller).await?.split().0)
-    }
-
-    /// As [`Service::status`], with the round trips between the nodes, the failing duties, the steps for each warning, and advice.
-    pub(crate) async fn status_with_additions(
-        &self,
-        caller: &Caller,
-    ) -> Result<latest::StatusResponse, ServiceError> {
-        let (status, concerns, mut additions) = self.whole_status(caller).await?;
+        let (status, concerns) = self.whole_status(caller).await?;
         if caller.identity.role != Role::SelfService {
             let for_caller =
                 |step: RemedyStep| if caller.identity.role == Role::Node { step.for_root() } else { step };
@@ -62,14 +52,13 @@ impl Service {
             });
             let steps = steps.collect();
             let (mut advice, wave) = (self.control_advice(caller).await, self.wave(caller).await);
-            advice.append(&mut additions.advice);
+            advice.extend_from_slice(&status.advice);
             // As a warning, it would change the health of released clusters.
             let lack = self.lack_of_emergency_desk(caller, self.sessions.needs(OtherServer::Provider)).await;
             let invite =
                 for_caller(RemedyStep { advice: String::new(), command: INVITE_EMERGENCY_DESK.to_owned() });
             advice.extend(lack.map(|lack| format!("{}: run `{}`", lack.warning, invite.command)));
-            let additions = StatusAdditions { steps, advice, wave, ..additions };
-            return Ok(latest::StatusResponse::joined(&status, additions));
+            return Ok(StatusResponse { steps, advice, wave, ..status });
         }
         let endpoint = |node: &NodeStatus| NodeStatus {
             id: node.id,
@@ -78,10 +67,7 @@ impl Service {
             ..NodeStatus::default()
         };
         let (leader, nodes) = (status.leader, status.nodes.iter().map(endpoint).collect());
-        Ok(latest::StatusResponse::joined(
-            &StatusResponse { leader, nodes, ..without_nodes(status) },
-            StatusAdditions::default(),
-        ))
+        Ok(StatusResponse { leader, nodes, ..without_nodes(status) })
     }
 
     /// Tells this node where another member runs now. Root on its host may do that too: the address is only a hint,
@@ -160,17 +146,15 @@ impl Service {
         caller: &Caller,
         _request: StatusRequest,
     ) -> Result<(StatusResponse, Vec<Concern>, Vec<String>), ServiceError> {
-        let (status, concerns, additions) = self.whole_status(caller).await?;
+        let (status, concerns) = self.whole_status(caller).await?;
         if caller.identity.role == Role::SelfService {
             return Ok((without_nodes(status), Vec::new(), Vec::new()));
         }
-        Ok((status, concerns, [self.control_advice(caller).await, additions.advice].concat()))
+        let advice = [self.control_advice(caller).await, status.advice.clone()].concat();
+        Ok((status, concerns, advice))
     }
 
-    async fn whole_status(
-        &self,
-        caller: &Caller,
-    ) -> Result<(StatusResponse, Vec<Concern>, StatusAdditions), ServiceError> {
+    async fn whole_status(&self, caller: &Caller) -> Result<(StatusResponse, Vec<Concern>), ServiceError> {
         self.authorize(caller, Operation::Status)?;
         let cluster = self.node.cluster()?;
         let vitals = self.node.vitals();
@@ -234,8 +218,8 @@ impl Service {
             Role::Agent | Role::SelfService => Vec::new(),
             _ => settings::advice(&summaries).into_iter().chain(self.time_advice()).collect(),
         };
-        let additions = StatusAdditions { round_trips, failing_duties, advice, ..StatusAdditions::default() };
-        Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect(), additions))
+        let status = StatusResponse { round_trips, failing_duties, advice, ..status };
+        Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect()))
     }
 
     fn last_stamp(&self) -> Option<Timestamp> {
@@ -402,11 +386,14 @@ fn without_nodes(status: StatusResponse) -> StatusResponse {
     let failure_tolerance = away.fold(status.failure_tolerance, |left, _| left.saturating_sub(1));
     StatusResponse {
         failure_tolerance,
-        leader: None,
-        backup: None,
-        nodes: Vec::new(),
-        warnings: Vec::new(),
-        ..status
+        cluster: status.cluster,
+        cluster_name: status.cluster_name,
+        term: status.term,
+        answered_by: status.answered_by,
+        feature_level: status.feature_level,
+        health: status.health,
+        keyring: status.keyring,
+        ..StatusResponse::default()
     }
 }
 

@@ -13,7 +13,7 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{LogPosition, Rows, StateError};
 use strongroom_domain::values::ids::{Identity, KeyId, Role, Timestamp, UserName};
 use strongroom_domain::values::tally::DAY_MS;
-use strongroom_protocol::proto::latest::{Freshness, RecoverResponse, RevealWarning};
+use strongroom_protocol::proto::{Freshness, RecoverResponse, RevealWarning};
 use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,
 };

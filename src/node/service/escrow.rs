@@ -9,10 +9,10 @@ use strongroom_domain::latest::Denial;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{KeyId, MachineId, RequestId, Role};
-use strongroom_protocol::proto::latest::{EscrowResponse, ImportMachinesResponse};
 use strongroom_protocol::proto::{
     self, EscrowRequest, ImportMachinesRequest, SalvageRequest, SalvageResponse,
 };
+use strongroom_protocol::proto::{EscrowResponse, ImportMachinesResponse};
 use strongroom_protocol::signed::Signed;
 use strongroom_protocol::signed::receipt::EscrowStatement;
 use tokio::time::{Instant, timeout_at};

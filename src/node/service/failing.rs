@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use strongroom_domain::values::ids::{NodeId, Timestamp};
-use strongroom_protocol::proto::latest::FailingDuty;
+use strongroom_protocol::proto::FailingDuty;
 
 use super::remedy::{Fault, Remedy};
 use super::settings::nodes_text;

@@ -16,8 +16,8 @@ use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Invalid, MachineId};
-use strongroom_protocol::proto::latest::{ImportMachinesResponse, WaitingUsers};
 use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
+use strongroom_protocol::proto::{ImportMachinesResponse, WaitingUsers};
 
 use super::authz::Caller;
 use super::error::{self, unexpected};

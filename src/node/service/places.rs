@@ -3,7 +3,7 @@
 //! `nodes` are the members as the cluster has recorded them. `answers` has what each says of itself, in the same order.
 
 use strongroom_protocol::proto::NodeStatus;
-use strongroom_protocol::proto::latest::RoundTrip;
+use strongroom_protocol::proto::RoundTrip;
 use strongroom_protocol::proto::peer::DescribeResponse;
 
 use super::remedy::{Fault, Remedy};

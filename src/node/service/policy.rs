@@ -10,7 +10,7 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Invalid, RequestId};
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     self as proto, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest,
     ListApprovalsResponse, SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
 };

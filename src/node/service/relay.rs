@@ -23,12 +23,12 @@ use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::values::ids::{Identity, Invalid, KeyId, NodeId, UserName};
 use strongroom_domain::values::typed::lower;
-use strongroom_protocol::proto::latest::{
-    FindRequest, FindResponse, RecoverRequest, RecoverResponse, SearchRequest, SearchResponse,
-};
 use strongroom_protocol::proto::peer::relay_request::Question;
 use strongroom_protocol::proto::peer::relay_response::Answer;
 use strongroom_protocol::proto::peer::{DescribeRequest, RelayRequest, RelayResponse, RelayedKey};
+use strongroom_protocol::proto::{
+    FindRequest, FindResponse, RecoverRequest, RecoverResponse, SearchRequest, SearchResponse,
+};
 use strongroom_store::format;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};

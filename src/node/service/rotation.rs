@@ -9,7 +9,7 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateError;
 use strongroom_domain::values::ids::{Invalid, KeyId, Timestamp};
-use strongroom_protocol::proto::latest::KeyInUse;
+use strongroom_protocol::proto::KeyInUse;
 use strongroom_protocol::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, Consistency, RotationKey, RotationRequest, RotationResponse,
     ShowKeyStatesRequest,

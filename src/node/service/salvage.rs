@@ -20,12 +20,12 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{Identity, Invalid, KeyId, MachineId, Role, Timestamp, UserName};
 use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::values::sealed::Fingerprint;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::salvage_answer::Answer;
+use strongroom_protocol::proto::{self, SalvageAnswer, SalvageRequest, SalvageResponse};
+use strongroom_protocol::proto::{
     ChangeAnswer, ChangeOutcome, SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest,
     SalvageKeyringResponse,
 };
-use strongroom_protocol::proto::salvage_answer::Answer;
-use strongroom_protocol::proto::{self, SalvageAnswer, SalvageRequest, SalvageResponse};
 use strongroom_protocol::wording;
 use strongroom_store::view::View;
 use tokio::time::Instant;
@@ -72,7 +72,6 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::salvage`].
-    #[doc(hidden)]
     pub async fn salvage_changes(
         &self,
         caller: &Caller,
@@ -108,7 +107,6 @@ impl Service {
     ///
     /// # Errors
     /// `PERMISSION_DENIED` for any other caller; as [`Service::check_serves`].
-    #[doc(hidden)]
     pub async fn salvage_keyring(
         &self,
         caller: &Caller,

@@ -6,8 +6,6 @@
 //! All log lines of a request carry its [trace id](strongroom_protocol::metadata). Actions of people, refusals and new
 //! leaders are logged at `info`, the routine of agents at `debug`.
 
-mod old_targets;
-
 use std::env::VarError;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -142,8 +140,7 @@ impl Drop for OrderlyStop {
 fn filter(default: LevelFilter, asked: Option<&str>) -> Result<EnvFilter, TelemetryError> {
     // A later directive for the same target replaces an earlier one, so the user's come last.
     let asked = asked.map(str::trim).filter(|asked| !asked.is_empty());
-    let directives =
-        asked.map_or(QUIET.to_owned(), |asked| format!("{QUIET},{}", old_targets::translated(asked)));
+    let directives = asked.map_or(QUIET.to_owned(), |asked| format!("{QUIET},{asked}"));
     EnvFilter::builder()
         .parse(format!("{default},{directives}"))
         .map_err(|source| TelemetryError::Filter { value: asked.unwrap_or_default().to_owned(), source })
@@ -247,14 +244,11 @@ mod tests {
     }
 
     #[test]
-    fn filters_with_the_targets_of_the_single_crate_still_select_their_lines() {
+    fn a_filter_selects_the_lines_of_a_module_or_of_all_our_crates() {
         for (asked, expected) in [
             ("strongroom=debug", "task leader operation peer flush round command"),
-            ("strongroom::raft=debug", "task leader"),
-            ("strongroom::raft::upkeep::reseal", "task"),
-            ("strongroom::raft::upkeep=off,strongroom::raft=debug", "leader"),
-            ("strongroom::rpc=debug", "operation peer"),
-            ("strongroom::store::base_writer=debug,strongroom::agent=trace", "flush round"),
+            ("strongroom_node::raft=debug", "task leader"),
+            ("strongroom_node::raft::maintenance=off,strongroom_node::raft=debug", "leader"),
             ("strongroom::cli=debug", "command"),
             ("strongroom_node::service=debug", "operation"),
         ] {

@@ -6,7 +6,6 @@ use serde_json::Value;
 use strongroom_domain::values::ids::Timestamp;
 use utoipa::ToSchema;
 
-use super::latest::RevealWarning;
 use super::{Freshness, RecoverResponse, ReportColumn};
 
 /// A reveal without its secret. Scripts rely on the names.
@@ -45,15 +44,16 @@ pub struct RevealDetails<'a> {
 impl<'a> RevealDetails<'a> {
     /// The details of an answer.
     pub fn of(details: &'a RecoverResponse) -> Self {
+        let warning = details.warning.as_ref();
         Self {
             key_id: &details.key_id,
             machine: &details.machine,
             volume: &details.volume,
             users: &details.users,
             stranger: known(&details.stranger),
-            stranger_reason: None,
-            user_removed_at: None,
-            lost: None,
+            stranger_reason: warning.and_then(|warning| known(&warning.reason)),
+            user_removed_at: warning.and_then(|warning| Some(Timestamp(warning.removed_at_ms?).to_string())),
+            lost: warning.and_then(|warning| warning.lost.then_some(true)),
             kind: &details.kind,
             state: &details.state,
             replaced_by: known(&details.replaced_by),
@@ -62,19 +62,6 @@ impl<'a> RevealDetails<'a> {
             audit_sequence: (details.audit_sequence > 0).then_some(details.audit_sequence),
             journal: JournalReport::of(&details.journal, details.journal_sequence),
             freshness: details.freshness.as_ref(),
-        }
-    }
-
-    /// These details, with the warning of the answer.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with(self, warning: &'a RevealWarning) -> Self {
-        let user_removed_at = warning.removed_at_ms.map(|at| Timestamp(at).to_string());
-        Self {
-            stranger_reason: known(&warning.reason),
-            user_removed_at,
-            lost: warning.lost.then_some(true),
-            ..self
         }
     }
 }

@@ -2,43 +2,29 @@
 #![allow(missing_docs, clippy::all)]
 
 mod advice;
-#[doc(hidden)]
 pub mod computer_list;
 pub mod csv;
 pub mod json;
-#[doc(hidden)]
 pub mod key_list;
 mod notes;
 mod origin;
 mod refusal;
 mod status;
-mod status_additions;
 
 use std::fmt;
 
 pub use self::advice::plain_identity;
-#[doc(inline)]
-pub use self::latest::peer;
 pub use self::status::status_text;
 
 tonic::include_proto!("strongroom.v1");
 
-/// The whole protocol, with what releases after 0.2.0 have added. `build_forms.rs` says how it is generated.
-#[doc(hidden)]
-pub mod latest {
-    pub use super::status_additions::StatusAdditions;
-    pub use super::*;
+/// The messages and the service between nodes.
+pub mod peer {
+    tonic::include_proto!("strongroom.v1.peer");
 
-    include!(concat!(env!("OUT_DIR"), "/latest/strongroom.v1.rs"));
-
-    /// The messages and the service between nodes.
-    pub mod peer {
-        include!(concat!(env!("OUT_DIR"), "/latest/strongroom.v1.peer.rs"));
-
-        impl AsRef<[u8]> for ForwardedCommand {
-            fn as_ref(&self) -> &[u8] {
-                &self.body
-            }
+    impl AsRef<[u8]> for ForwardedCommand {
+        fn as_ref(&self) -> &[u8] {
+            &self.body
         }
     }
 }
@@ -70,38 +56,11 @@ debug_without_secrets!(
 );
 debug_without_secrets!(
     RecoverResponse: key_id, machine, volume, kind, state, escrowed_at_ms, audit_sequence, freshness, journal,
-    journal_sequence, users, receipt, revealed_at_ms, replaced_by, stranger
+    journal_sequence, users, receipt, revealed_at_ms, replaced_by, stranger, warning
 );
-debug_without_secrets!(latest::RecoverResponse: key_id, machine, volume, audit_sequence, journal, stranger, warning);
-debug_without_secrets!(latest::RevealedKey: key_id, machine, volume, kind);
+debug_without_secrets!(RevealedKey: key_id, machine, volume, kind);
 
-impl latest::RecoverResponse {
-    /// The released message, and what was added to it.
-    pub fn split(self) -> (RecoverResponse, latest::RevealWarning) {
-        let released = RecoverResponse {
-            secret: self.secret,
-            key_id: self.key_id,
-            machine: self.machine,
-            volume: self.volume,
-            kind: self.kind,
-            state: self.state,
-            escrowed_at_ms: self.escrowed_at_ms,
-            audit_sequence: self.audit_sequence,
-            freshness: self.freshness,
-            users: self.users,
-            package: self.package,
-            receipt: self.receipt,
-            revealed_at_ms: self.revealed_at_ms,
-            replaced_by: self.replaced_by,
-            stranger: self.stranger,
-            journal: self.journal,
-            journal_sequence: self.journal_sequence,
-        };
-        (released, self.warning.unwrap_or_default())
-    }
-}
-
-impl latest::MachineFacts {
+impl MachineFacts {
     /// The former and the new name, if this is one of the two records of a renamed computer.
     pub fn split_names(&self) -> Option<(&str, &str)> {
         match (self.renamed_from.as_str(), self.renamed_to.as_str()) {
@@ -133,18 +92,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_and_its_twin_read_each_other() {
-        use prost::Message as _;
-
-        let released = AuditLine { seq: 7, line: "{}".to_owned(), approver: String::new() };
-        let mut twin = latest::AuditLine::decode(&released.encode_to_vec()[..]).unwrap();
-        assert_eq!(twin.encode_to_vec(), released.encode_to_vec());
-        twin.denial = "scope".to_owned();
-        let page = latest::AuditPage { records: vec![twin], ..Default::default() };
-        assert_eq!(AuditPage::decode(&page.encode_to_vec()[..]).unwrap().records, [released]);
-    }
-
-    #[test]
     fn messages_with_plaintext_do_not_show_it() {
         let hidden = b"hunter2".to_vec();
         // A derived `Debug` shows bytes as numbers, a better one might show them as text.
@@ -162,12 +109,7 @@ mod tests {
             ..RecoverResponse::default()
         };
         let custody = CustodyRequest { key_id: "PC-1".to_owned(), secret: hidden.clone() };
-        let twin = <latest::RecoverResponse as prost::Message>::decode(
-            &prost::Message::encode_to_vec(&response)[..],
-        );
-        for text in
-            [format!("{request:?}"), format!("{response:?}"), format!("{custody:?}"), format!("{twin:?}")]
-        {
+        for text in [format!("{request:?}"), format!("{response:?}"), format!("{custody:?}")] {
             assert!(shown.iter().all(|secret| !text.contains(secret)), "{text}");
             assert!(text.contains("PC-1"), "{text}");
         }

@@ -3,14 +3,14 @@
 use strongroom_domain::cluster::lineage::{Fork, Origin, PREDECESSORS_MAX, Standing};
 use strongroom_domain::values::ids::{ClusterId, Invalid, Timestamp};
 
-use super::{ClusterFork, ClusterOrigin, latest};
+use super::{ClusterFork, ClusterOrigin};
 
 impl From<Origin> for ClusterOrigin {
     fn from(Origin { cluster, forks, has_several_voters, has_ended }: Origin) -> Self {
         let fork =
             |Fork { cluster, index, at }| ClusterFork { cluster: cluster.to_string(), index, at_ms: at.0 };
         let forks = forks.into_iter().map(fork).collect();
-        Self { cluster: cluster.to_string(), forks, has_several_voters, has_ended }
+        Self { cluster: cluster.to_string(), forks, has_several_voters, has_ended, ..Self::default() }
     }
 }
 
@@ -18,7 +18,7 @@ impl TryFrom<ClusterOrigin> for Origin {
     type Error = Invalid;
 
     fn try_from(
-        ClusterOrigin { cluster, forks, has_several_voters, has_ended }: ClusterOrigin,
+        ClusterOrigin { cluster, forks, has_several_voters, has_ended, .. }: ClusterOrigin,
     ) -> Result<Self, Invalid> {
         if forks.len() > PREDECESSORS_MAX {
             return Err(Invalid::new("forks", format!("at most {PREDECESSORS_MAX} earlier clusters")));
@@ -32,33 +32,21 @@ impl TryFrom<ClusterOrigin> for Origin {
     }
 }
 
-impl From<Standing> for latest::ClusterOrigin {
+impl From<Standing> for ClusterOrigin {
     fn from(Standing { origin, has_quorum, quorum_at, changed_at }: Standing) -> Self {
-        let ClusterOrigin { cluster, forks, has_several_voters, has_ended } = origin.into();
-        let (quorum_at_ms, changed_at_ms) = (quorum_at.0, changed_at.0);
-        Self {
-            cluster,
-            forks,
-            has_several_voters,
-            has_ended,
-            has_quorum,
-            quorum_at_ms,
-            changed_at_ms,
-            present_endpoints: Vec::new(),
-        }
+        Self { has_quorum, quorum_at_ms: quorum_at.0, changed_at_ms: changed_at.0, ..origin.into() }
     }
 }
 
-impl TryFrom<latest::ClusterOrigin> for Standing {
+impl TryFrom<ClusterOrigin> for Standing {
     type Error = Invalid;
 
-    fn try_from(said: latest::ClusterOrigin) -> Result<Self, Invalid> {
-        let latest::ClusterOrigin { cluster, forks, has_several_voters, has_ended, .. } = said;
+    fn try_from(said: ClusterOrigin) -> Result<Self, Invalid> {
         Ok(Self {
-            origin: ClusterOrigin { cluster, forks, has_several_voters, has_ended }.try_into()?,
             has_quorum: said.has_quorum,
             quorum_at: Timestamp(said.quorum_at_ms),
             changed_at: Timestamp(said.changed_at_ms),
+            origin: said.try_into()?,
         })
     }
 }

@@ -37,7 +37,6 @@ pub struct CertificateFacts {
 
 impl CertificateFacts {
     /// The hash of its public key, as the state has it.
-    #[doc(hidden)]
     pub fn key_hash(&self) -> strongroom_domain::access::credentials::enrolment::PublicKeyHash {
         super::ca::devices::public_key_hash(&self.public_key)
     }

@@ -90,7 +90,6 @@ impl ForeignAuthority {
     }
 
     /// As [`Self::watch`]. After each check, `report` learns why the files cannot be used, if so.
-    #[doc(hidden)]
     pub async fn watch_and_report(self: Arc<Self>, every: Duration, report: fn(Option<String>)) {
         let (mut warnings, mut refused) = (WarningLog::default(), None);
         loop {

@@ -25,12 +25,11 @@ mod outbound;
 mod peer;
 mod preflight;
 mod related;
-mod released;
 mod replicated;
 mod revocation;
 mod signature;
+mod signer;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod testing;
 mod tickets;
 mod token;
@@ -63,18 +62,16 @@ pub use files::read_private;
 pub use foreign::{ForeignAuthority, ForeignDevice};
 pub use held::HeldKey;
 use hello::HelloObserver;
-#[doc(hidden)]
 pub use outbound::connection_error;
 pub use outbound::{client_connector, https_connector};
 pub use peer::PeerCertificate;
 pub use preflight::CredentialFile;
-#[doc(hidden)]
 pub use related::Related;
-pub use released::Signer;
 pub use replicated::Replicated;
 pub use revocation::RevocationList;
 use rustls::client::{ClientConfig, Resumption};
 use rustls::pki_types::ServerName;
+pub use signer::Signer;
 use strongroom_domain::values::ids::{Identity, NodeId, Role};
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;
@@ -83,7 +80,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
-#[doc(hidden)]
 pub use trust::PathSerials;
 pub use trust::{AUTHORITIES_MAX, SigningTime, TrustAnchors};
 use verifier::{Expected, PeerVerifier, client_config};
@@ -95,7 +91,6 @@ use crate::clock::{calendar, unix_now};
 /// How long a whole handshake may take.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Those who reveal keys or approve that offer this protocol too. No node selects it, but one in a crowd begins their handshakes first.
-#[doc(hidden)]
 pub const DESK_MARK: &[u8] = b"strongroom-desk";
 /// A client whose certificate ends within this time resumes no session. A node can tell why it refuses a
 /// certificate only in a full handshake.
@@ -240,14 +235,12 @@ impl Tls {
     }
 
     /// The revocation list in `der`, if a trusted CA has signed it.
-    #[doc(hidden)]
     pub fn signed_list(&self, der: &[u8]) -> Option<Arc<RevocationList>> {
         let own_chain: Vec<_> = self.certificates().into_iter().map(Into::into).collect();
         self.trust().signed_list(der, &own_chain)
     }
 
     /// Whether `list` may revoke a person whom the `earlier` lists of its CA (DER) do not. A CA for devices has no people.
-    #[doc(hidden)]
     pub fn may_revoke_person(&self, list: &RevocationList, earlier: &[Vec<u8>]) -> bool {
         !self.trust().is_for_agents(&list.signer)
             && self.signed_list(list.der()).is_some()

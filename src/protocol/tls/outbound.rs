@@ -57,7 +57,6 @@ pub fn client_connector(ca: Option<&Path>, own: Option<(&Path, &Path)>) -> Resul
 
 /// The text of an error of such a connection. A refused certificate becomes one sentence with the remedy, which names
 /// the setting `ca`.
-#[doc(hidden)]
 pub fn connection_error(error: &(dyn Error + 'static), ca: &str) -> String {
     let refused = causes(error).find_map(|cause| {
         // An `io::Error` skips its inner error in `source()`.

@@ -56,19 +56,16 @@ impl PeerCertificate {
 
     /// Whether it counted only as a node of a related cluster when it was last checked. Its id then says nothing about the
     /// node with the same id in this cluster.
-    #[doc(hidden)]
     pub fn is_related(&self) -> bool {
         self.judged.is_related.load(Ordering::Acquire)
     }
 
     /// Its first valid second (Unix).
-    #[doc(hidden)]
     pub fn not_before(&self) -> u64 {
         leaf_facts(&self.judged.chain).map_or(0, |facts| facts.not_before)
     }
 
     /// The serial numbers of a client's path to a CA of `trust`; `None` if it has no valid one now.
-    #[doc(hidden)]
     pub fn serials(&self, trust: &TrustAnchors) -> Option<PathSerials> {
         trust.verify_path(&self.judged.chain, Purpose::Client, unix_now()).ok().map(|path| path.serials)
     }

@@ -31,7 +31,6 @@ impl Related {
 
 impl Tls {
     /// The same credentials. A connection to any node may now lead to one of a related cluster too.
-    #[doc(hidden)]
     pub fn reaching_related(&self) -> Self {
         Self { reaches_related: true, ..self.clone() }
     }

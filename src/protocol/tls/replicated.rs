@@ -70,7 +70,6 @@ impl Tls {
     }
 
     /// As [`Tls::update`], and changes who counts as a node of a related cluster in the same step.
-    #[doc(hidden)]
     pub fn update_with_related(
         &self,
         change: impl FnOnce(&mut Replicated, &mut Related),

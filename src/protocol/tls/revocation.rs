@@ -152,7 +152,6 @@ impl RevocationList {
     }
 
     /// Whether `other` is a base or delta list for the same certificates.
-    #[doc(hidden)]
     pub fn is_related_to(&self, other: &ListHeading) -> bool {
         let TrustAnchor { subject, subject_public_key_info: key, .. } = &self.signer;
         other.scope == self.family || other.scope == list_scope(subject, key, &self.content.part, true)
@@ -183,7 +182,6 @@ impl RevocationList {
     }
 
     /// Whether it is a base list, or `stored` has one that is new enough for it. Otherwise it would undo revocations.
-    #[doc(hidden)]
     pub fn has_base_in(&self, stored: &[ListHeading]) -> bool {
         let base = stored.iter().find(|list| list.scope == self.family).and_then(|list| list.version.number);
         self.content

@@ -53,7 +53,6 @@ impl Tls {
     }
 
     /// As [`Self::watch`], for ever. After each check, `report` learns why the files cannot be used, if so.
-    #[doc(hidden)]
     pub async fn watch_and_report(&self, every: Duration, report: fn(Option<String>)) {
         let (mut warnings, mut changed) = (WarningLog::default(), None);
         warnings.log(&self.problems());

@@ -78,7 +78,6 @@ impl WebCertificate {
     }
 
     /// The first and the last valid second (Unix) of the certificate in use.
-    #[doc(hidden)]
     pub fn validity(&self) -> Option<(u64, u64)> {
         leaf_facts(&self.current.load().cert).ok().map(|facts| (facts.not_before, facts.not_after))
     }
@@ -106,7 +105,6 @@ impl WebCertificate {
     }
 
     /// As [`Self::watch`]. After each check, `report` learns why the files cannot be used, if so.
-    #[doc(hidden)]
     pub async fn watch_and_report(self: Arc<Self>, every: Duration, report: fn(Option<String>)) {
         let (mut warnings, mut failed_before) = (WarningLog::default(), false);
         loop {

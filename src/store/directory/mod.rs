@@ -186,12 +186,6 @@ impl DataDir {
         self.path.join("base")
     }
 
-    #[deprecated(note = "use `database`")]
-    #[doc(hidden)]
-    pub fn base(&self) -> PathBuf {
-        self.database()
-    }
-
     /// The folder of snapshots.
     pub fn snapshots(&self) -> PathBuf {
         self.path.join("snapshots")
@@ -227,21 +221,9 @@ impl DataDir {
         self.path.join("promises")
     }
 
-    #[deprecated(note = "use `watermark_file`")]
-    #[doc(hidden)]
-    pub fn promises(&self) -> PathBuf {
-        self.watermark_file()
-    }
-
     /// The note that the node is recovering. Its name on the disk is `doubt.json`.
     pub fn recovering_note(&self) -> PathBuf {
         self.path.join("doubt.json")
-    }
-
-    #[deprecated(note = "use `recovering_note`")]
-    #[doc(hidden)]
-    pub fn doubt(&self) -> PathBuf {
-        self.recovering_note()
     }
 
     /// The note that a leader has another history.
@@ -260,7 +242,6 @@ impl DataDir {
     }
 
     /// The note of when the cluster last had a quorum.
-    #[doc(hidden)]
     pub fn last_quorum(&self) -> PathBuf {
         self.path.join("quorum.json")
     }

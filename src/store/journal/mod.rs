@@ -246,7 +246,6 @@ impl Journal {
     ///
     /// # Errors
     /// As [`Journal::append`].
-    #[doc(hidden)]
     pub fn append_each<T, E: From<JournalError>>(
         &self,
         decisions: impl IntoIterator<
@@ -276,7 +275,6 @@ impl Journal {
     ///
     /// # Errors
     /// As [`Journal::append`].
-    #[doc(hidden)]
     pub fn append_page<T, E: From<JournalError>>(
         &self,
         decide: impl FnOnce(&PendingEntries<'_>) -> Result<Result<Vec<JournalEvent>, T>, E>,
@@ -381,7 +379,6 @@ impl Journal {
     ///
     /// # Errors
     /// [`StoreError::Io`], also if the file system cannot allocate ahead.
-    #[doc(hidden)]
     pub fn refill_reserve(&self) -> Result<(), StoreError> {
         let _turn = self.turn();
         self.spares().refill()
@@ -415,7 +412,6 @@ impl Journal {
     }
 
     /// How many of this node's entries are keys of requests for many.
-    #[doc(hidden)]
     pub fn own_of_many(&self) -> usize {
         count_many(&self.look().own.entries)
     }

@@ -14,7 +14,6 @@ use super::wal::{LogId, Wal};
 /// Bytes that one call adds to the open chunk. Appends wait meanwhile, for about a millisecond.
 const FILL_STEP_BYTES: u64 = 64 * 1024;
 
-#[doc(hidden)]
 impl Log {
     /// Whether a chunk may still hold `position` or an earlier entry, even a purged one. Blocks.
     pub fn has_chunk_up_to(&self, position: LogPosition) -> io::Result<bool> {

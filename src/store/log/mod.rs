@@ -368,12 +368,6 @@ impl Log {
         Ok(LogWatermark { term: vote.map_or(0, |vote| vote.term), index: last.map_or(0, |last| last.index) })
     }
 
-    #[deprecated(note = "use `watermark`")]
-    #[doc(hidden)]
-    pub fn mark(&self) -> io::Result<LogWatermark> {
-        self.watermark()
-    }
-
     /// Keeps the watermark in `watermark_file` up to date from now on.
     pub fn note_in(&self, watermark_file: WatermarkFile) {
         // Set once, when the log is opened.
@@ -401,12 +395,6 @@ impl Log {
         let (watermark, watermark_file) = (self.watermark()?, self.0.watermark_file.get().cloned());
         let Some(watermark_file) = watermark_file else { return Ok(()) };
         spawn_blocking(move || watermark_file.set(watermark)).await.map_err(io::Error::other)?
-    }
-
-    #[deprecated(note = "use `reset_watermark`")]
-    #[doc(hidden)]
-    pub async fn promise_no_more(&self) -> io::Result<()> {
-        self.reset_watermark().await
     }
 
     /// Waits until everything written so far is on the disk.

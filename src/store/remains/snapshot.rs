@@ -16,7 +16,6 @@ type StoredRow = Result<(Bytes, Bytes), StoreError>;
 
 impl Remains {
     /// Writes the state at [`Remains::position`] to a snapshot in `folder`; `None` if no state is left. Blocks.
-    #[doc(hidden)]
     pub fn snapshot(&self, folder: &Path) -> Result<Option<SnapshotFile>, StoreError> {
         let Some(position) = self.position else { return Ok(None) };
         let newest = &self.states.newest;

@@ -240,11 +240,12 @@ async fn wait_until_member(
 async fn compared_status(members: &Client, node: NodeId) -> Result<(StatusResponse, Vec<String>), Failure> {
     let deadline = Instant::now() + COMPARISON_TIMEOUT;
     loop {
-        let (status, added) = members.status_with_additions().await?;
+        let status = members.status().await?;
         if Instant::now() >= deadline
             || !status.nodes.iter().any(|own| own.id == node && own.agreement == "unknown")
         {
-            return Ok((status, added.advice));
+            let advice = status.advice.clone();
+            return Ok((status, advice));
         }
         tokio::time::sleep(COMPARISON_POLL).await;
     }

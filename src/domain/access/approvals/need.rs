@@ -53,7 +53,6 @@ pub(crate) fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<Machin
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-#[doc(hidden)]
 pub fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
     for machine in opened_by(rows, key)? {
         if lookup::access(rows, &machine.id)?.is_some_and(|access| access.life.loss.is_some()) {

@@ -49,7 +49,6 @@ impl Approval {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    #[doc(hidden)]
     pub fn overrules<R: Rows>(&self, rows: &R) -> Result<Option<Denial>, StateError> {
         let is_stored = rows.row::<Self>(&self.key())?.is_some_and(|stored| stored.id == self.id);
         Ok(Overruled::read(rows, &self.key())?.filter(|_| is_stored).map(|fields| fields.denial))
@@ -59,7 +58,6 @@ impl Approval {
 /// The added fields of an [`Approval`] that overrules a denial.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct Overruled {
     /// Why the key is not shown without approval.
     pub denial: Denial,

@@ -148,7 +148,6 @@ impl Computer {
     }
 
     /// Whether the device that sent the stored report has been revoked since.
-    #[doc(hidden)]
     pub fn is_reporter_revoked(&self) -> bool {
         self.reporter
             .and_then(|(device, _)| self.usage.of(device))

@@ -192,7 +192,6 @@ impl MachineAccess {
 impl MachineRecord {
     /// Every name by which the computer's users are found: first the names that only its stored `access` row has, and
     /// then those in this record.
-    #[doc(hidden)]
     pub fn user_names(&self, access: Option<&MachineAccess>) -> Vec<UserName> {
         let mut seen = BTreeSet::from_iter(self.users.iter().map(UserName::folded));
         let others = access.into_iter().flat_map(MachineAccess::current).map(|assignment| &assignment.user);

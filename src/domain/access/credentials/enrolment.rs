@@ -134,7 +134,6 @@ pub struct DeviceRecord {
 /// The added fields of the [`DeviceRecord`] of a name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
 pub struct Namesakes {
     /// The devices that enrolled under the same name before the newest one, the oldest first.
     pub earlier: Vec<DeviceRecord>,
@@ -260,7 +259,6 @@ impl DeviceRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    #[doc(hidden)]
     pub fn with_others_in_use<S: Rows>(self, rows: &S) -> Result<Vec<Self>, StateError> {
         let mut devices = Namesakes::of(rows, &self.machine)?.earlier;
         if !devices.is_empty() {

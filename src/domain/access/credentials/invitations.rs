@@ -261,7 +261,6 @@ impl InvitationRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    #[doc(hidden)]
     pub fn waits_for_key<S: Rows>(&self, rows: &S) -> Result<bool, StateError> {
         Ok(self.created_by.role != Role::Node && control::is_on(rows)?)
     }

@@ -23,7 +23,6 @@ pub const LISTS_MAX: usize = 256;
 /// Longest name of a list, in bytes.
 pub const LIST_NAME_MAX_BYTES: usize = 512;
 /// In the name of a delta list, these words follow the opening bracket.
-#[doc(hidden)]
 pub const DELTA_MARK: &str = "delta, ";
 /// How long an incomplete list may wait for its next part before an older list may replace it. The node that was
 /// sending it may have failed.
@@ -151,7 +150,6 @@ impl ListRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    #[doc(hidden)]
     pub fn stored<R: Rows>(rows: &R) -> Result<Vec<ListHeading>, StateError> {
         Ok(Self::all(rows)?.into_iter().filter_map(|record| record.stored).collect())
     }

@@ -196,7 +196,6 @@ impl Members {
     }
 
     /// Whether `desk_groups` may exclude some computers of a group. The report index (census) knows only whole groups.
-    #[doc(hidden)]
     pub fn has_partial_groups(&self) -> bool {
         self.groups.iter().any(|group| group.limit.is_some())
     }
@@ -205,7 +204,6 @@ impl Members {
     ///
     /// # Errors
     /// As [`Scope::narrowed`].
-    #[doc(hidden)]
     pub fn narrowed(mut self, group: &str, policy: &Policy) -> Result<Self, Invalid> {
         let is_limited = self.is_limited();
         let scope = self.scope.narrowed(group, policy)?;

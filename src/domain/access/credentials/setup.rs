@@ -13,7 +13,6 @@ use crate::values::tally::HOUR_MS;
 /// The roles of the profile that `setup` creates, in the order in which a profile stores them.
 const ROLES_OF_SETUP: [Role; 4] = [Role::Officer, Role::Auditor, Role::Operator, Role::Importer];
 /// The lifetime of the invitation that `setup` makes. It identifies that invitation however slow the host is.
-#[doc(hidden)]
 pub const SETUP_INVITATION_HOURS: u32 = 1;
 /// An invitation that is redeemed this quickly also counts as made by `setup`. A person who is sent a token takes
 /// longer.

@@ -13,7 +13,6 @@
 
 mod earlier;
 pub mod tallies;
-#[doc(hidden)]
 pub mod wave;
 
 #[doc(inline)]
@@ -194,7 +193,6 @@ pub fn assigned_since<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-#[doc(hidden)]
 pub fn cause_for<R: Rows>(
     rows: &R,
     policy: &Policy,
@@ -216,7 +214,6 @@ pub fn cause_for<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails or the computer of a key is missing.
-#[doc(hidden)]
 pub fn judge<R: Rows>(
     rows: &R,
     grounds: &RevealGrounds<'_>,

@@ -17,7 +17,6 @@ use crate::values::ids::MachineId;
 impl MachineLabel {
     /// This label, with the leading zeros that a spreadsheet has dropped from its serial number. Otherwise `12345`
     /// would create a second computer beside the one with `0012345`.
-    #[doc(hidden)]
     pub fn with_lost_zeros<R: Rows>(self, rows: &R) -> Result<Self, StateError> {
         let is_number = |serial: &&MachineId| serial.as_str().bytes().all(|byte| byte.is_ascii_digit());
         let Some(stated) = self.serial.as_ref().filter(is_number) else { return Ok(self) };

@@ -13,9 +13,7 @@
 //! | `leavers` | people whose account is disabled or expired, and what that blocks |
 //! | `renames` | telling a renamed account from the correction of a wrong link |
 
-#[doc(hidden)]
 pub mod accounts;
-#[doc(hidden)]
 pub mod leavers;
 pub(crate) mod renames;
 
@@ -135,7 +133,6 @@ impl UserNames {
     }
 
     /// Like [`UserNames::of`], with the domain aliases of the current policy.
-    #[doc(hidden)]
     pub fn in_force<R: Rows>(rows: &R, user: &UserName) -> Result<Self, StateError> {
         Self::of(rows, &crate::policy::in_force(rows)?.domains, user)
     }
@@ -181,7 +178,6 @@ impl Person {
     }
 
     /// Whether anybody had signed in at the identity provider before the time `at`. Checks only a sample of accounts.
-    #[doc(hidden)]
     pub fn any_signed_in_before<R: Rows>(rows: &R, at: Timestamp) -> Result<bool, StateError> {
         const SAMPLE: usize = 100;
         for PersonIndex { person, .. } in rows.rows(SUBJECT_PREFIX.as_bytes(), None, SAMPLE)? {

@@ -68,9 +68,13 @@ pub enum Denial {
 /// One of the policy's limits on the number of reveals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limit {
+    /// By one person in an hour.
     PersonPerHour,
+    /// By one person in a day.
     PersonPerDay,
+    /// By everybody in an hour.
     ClusterPerHour,
+    /// By everybody in a day.
     ClusterPerDay,
 }
 
@@ -140,7 +144,6 @@ pub enum DenialCause {
 
 impl DenialCause {
     /// The form in messages and metadata.
-    #[doc(hidden)]
     pub fn code(self) -> String {
         match self {
             Self::Role => "role".to_owned(),
@@ -152,7 +155,6 @@ impl DenialCause {
     }
 
     /// Parses a [code](Self::code); `None` for a code that only a later release knows.
-    #[doc(hidden)]
     pub fn from_code(code: &str) -> Option<Self> {
         match code.strip_prefix("limit ") {
             Some(again) => again.parse().ok().map(Timestamp).map(Self::Limit),

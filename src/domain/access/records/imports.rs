@@ -66,7 +66,6 @@ impl MachineAccess {
 
     /// Whether `import` is the last import that named one of the current users. This can be true even if its statement
     /// was dropped to make room for others.
-    #[doc(hidden)]
     pub fn has_user_of(&self, import: RequestId) -> bool {
         self.current()
             .any(|assignment| matches!(assignment.source, AssignedBy::Import { run, .. } if run == import))

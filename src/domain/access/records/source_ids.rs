@@ -16,7 +16,6 @@ pub const JAMF_INFIX: &str = "-computer-jamf-";
 
 impl MachineId {
     /// Whether this has the form of another system's id.
-    #[doc(hidden)]
     pub fn is_source_id(&self) -> bool {
         self.is_source_number() || self.guid().is_some()
     }
@@ -27,7 +26,6 @@ impl MachineId {
     }
 
     /// Whether this is an id of Fleet or Jamf. People who search for a key do not know such ids.
-    #[doc(hidden)]
     pub fn is_source_number(&self) -> bool {
         let rest = self.as_str().trim_end_matches(|letter: char| letter.is_ascii_digit());
         rest != self.as_str() && (rest.ends_with(FLEET_INFIX) || rest.ends_with(JAMF_INFIX))

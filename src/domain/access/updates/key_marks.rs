@@ -54,7 +54,7 @@ impl MachineAccess {
     }
 
     /// If more than [`KEYS_PER_MACHINE_MAX`] keys are closed, forgets those that have moved to another computer or are
-    /// archived. Later owners [still do not get](Self::holders_of_any) an archived key.
+    /// archived. Later owners still do not get an archived key.
     pub(crate) fn bound_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
         if self.closed_keys.len() > KEYS_PER_MACHINE_MAX {
             let index: Vec<MachineKey> =

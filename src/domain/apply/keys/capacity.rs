@@ -2,7 +2,7 @@
 //!
 //! An escrow reads those keys of its computer that may still open a volume. Each rotation leaves a key behind, so from
 //! time to time the replaced keys are *archived*. They are stored and found as before, but escrows no longer read them,
-//! and [no later owner](crate::access::MachineAccess::holders_of_any) gets them.
+//! and no later owner gets them.
 //!
 //! If a computer never confirms its keys, none is known to be replaced. Its oldest keys are archived once all its slots
 //! are used.

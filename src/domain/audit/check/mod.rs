@@ -65,9 +65,6 @@ pub struct SignedHead {
     pub node: NodeId,
 }
 
-#[doc(hidden)]
-pub use SignedHead as Signed;
-
 /// What the records must fulfil.
 #[derive(Debug, Clone, Default)]
 pub struct Expectation {

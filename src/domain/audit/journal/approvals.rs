@@ -17,7 +17,6 @@ use crate::values::ids::{RequestId, Timestamp};
 
 impl DegradedAsk {
     /// The form that the request has under a quorum.
-    #[doc(hidden)]
     pub fn to_approval(&self) -> Approval {
         let Self { approval, key_id, machine, by, user, reason, at, expires_at, .. } = self.clone();
         Approval {

@@ -51,7 +51,6 @@ impl<'a> PendingEntries<'a> {
 
 /// The situation of a request that no quorum answers.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub struct Situation<'a> {
     /// The id of the request.
     pub request: RequestId,
@@ -86,7 +85,6 @@ pub enum DegradedOutcome {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-#[doc(hidden)]
 pub fn judge_reveal<R: Rows>(
     rows: &R,
     pending: &PendingEntries<'_>,
@@ -184,7 +182,6 @@ pub fn judge_reveal<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-#[doc(hidden)]
 pub fn judge_approval<R: Rows>(
     rows: &R,
     pending: &PendingEntries<'_>,
@@ -201,7 +198,6 @@ pub fn judge_approval<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-#[doc(hidden)]
 pub fn judge_decision<R: Rows>(
     rows: &R,
     (pending, lists): (&PendingEntries<'_>, &HeldLists),

@@ -200,7 +200,6 @@ impl DegradedDecision {
 
 impl DegradedReveal {
     /// Whether it shows one key of a request for many.
-    #[doc(hidden)]
     pub fn is_one_of_many(&self) -> bool {
         self.approval.is_some() && self.was_shown() && is_marked(self.request, self.key_id)
     }
@@ -208,13 +207,11 @@ impl DegradedReveal {
 
 impl JournalEvent {
     /// As [`DegradedReveal::is_one_of_many`].
-    #[doc(hidden)]
     pub fn is_one_of_many(&self) -> bool {
         self.reveal().is_some_and(DegradedReveal::is_one_of_many)
     }
 
     /// The entry for one key of a page. `reveal` has the request id of the page.
-    #[doc(hidden)]
     pub fn one_of_many(reveal: DegradedReveal) -> Self {
         let request = marked(reveal.request, reveal.key_id);
         Self::Reveal(DegradedReveal { request, ..reveal })

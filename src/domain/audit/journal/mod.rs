@@ -10,7 +10,6 @@
 
 pub mod approvals;
 pub mod degraded;
-#[doc(hidden)]
 pub mod many;
 
 use serde::{Deserialize, Serialize};

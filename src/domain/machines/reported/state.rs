@@ -97,7 +97,6 @@ impl VolumeState {
 
     /// Whether somebody could be locked out of it. That is not so after Windows' automatic device encryption, which leaves a
     /// clear key and no protector, except perhaps the certificate of a data recovery agent.
-    #[doc(hidden)]
     pub fn needs_recovery_key(&self) -> bool {
         // A device that lists the recovery keys also lists the protectors.
         let has_only_clear_key = self.protection == Protection::Off

@@ -72,7 +72,6 @@ impl DetailFilter {
 
 impl Selection<'_> {
     /// The models and errors of the machines in the scope that have a status and findings which pass.
-    #[doc(hidden)]
     pub fn count_details(&self) -> DetailCounts {
         let (mut models, mut errors) = (Sums::default(), Sums::default());
         let mut add = |counts: &SegmentCounts| {

@@ -135,7 +135,6 @@ impl CensusKeeper {
     }
 
     /// Takes the next [`STEP_MACHINES`] machines of the pass, or fewer at its end. Returns whether it should go on.
-    #[doc(hidden)]
     pub fn take_machines(&mut self, bundles: &[Bundle]) -> bool {
         if self.recount == Recount::ByPass {
             self.count_next(bundles, bundles.len() < STEP_MACHINES);
@@ -155,7 +154,6 @@ impl CensusKeeper {
     }
 
     /// Drops the waiting work, and counts all machines again.
-    #[doc(hidden)]
     pub fn count_again(&mut self) {
         (self.recount, self.counted_to, self.machines, self.keys) = Default::default();
     }

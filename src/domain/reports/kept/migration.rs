@@ -9,7 +9,6 @@ use crate::values::ids::MachineId;
 
 impl Selection<'_> {
     /// The number of the scope's machines at each stage that has any.
-    #[doc(hidden)]
     pub fn count_stages(&self) -> BTreeMap<MigrationStage, u64> {
         let mut counts = BTreeMap::new();
         for ((_, mark), machines) in self.counts().iter().filter(|((groups, _), _)| self.is_in_scope(*groups))
@@ -22,7 +21,6 @@ impl Selection<'_> {
     }
 
     /// The scope's machines at one of `stages` whose ids come after `after`, in the order of their ids.
-    #[doc(hidden)]
     pub fn at_stages(&self, stages: &[MigrationStage], after: &str) -> impl Iterator<Item = MachineId> {
         let is_wanted = move |mark: Mark| stages.iter().any(|stage| mark.has_stage(*stage));
         let first = self.census.place_of(after.as_bytes());

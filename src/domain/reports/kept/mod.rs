@@ -40,7 +40,6 @@ use serde::{Deserialize, Serialize};
 
 use self::bloom::{substring_bits, whole_name_bits};
 pub use self::changes::ChangedRows;
-#[doc(hidden)]
 pub use self::details::{DetailCounts, DetailFilter};
 use self::entry::{Day, Entry, KEPT_DAYS, NewEntry, Rules, TextKind, day_of, end_of};
 pub use self::keeper::{CensusKeeper, STEP_MACHINES};
@@ -94,7 +93,6 @@ impl KeptCensus {
     ///
     /// # Errors
     /// The first error of `bundles`.
-    #[doc(hidden)]
     pub fn count_machines<E>(
         mut bundles: impl Iterator<Item = Result<Bundle, E>>,
         query: &MachineQuery,
@@ -124,7 +122,6 @@ impl KeptCensus {
     ///
     /// # Errors
     /// The first error of `view` or of the storage.
-    #[doc(hidden)]
     pub fn with_reports_of<R: Rows, E: From<StateError>>(
         &self,
         past: Timestamp,
@@ -176,7 +173,6 @@ impl KeptCensus {
     }
 
     /// The row keys of the machines that are in this condition now, in their order.
-    #[doc(hidden)]
     pub fn machines_in(&self, condition: Condition) -> impl Iterator<Item = Vec<u8>> + use<'_> {
         let segments = self.segments.iter().filter(move |segment| segment.any_mark.has_condition(condition));
         let machines = segments.flat_map(|segment| segment.ids().into_iter().zip(&segment.marks));

@@ -26,7 +26,6 @@ impl KeptCensus {
     }
 
     /// The rows of the details, or of the findings. It selects by `findings`, and not by those of the filter.
-    #[doc(hidden)]
     pub fn rows_with_findings(
         &self,
         scope: &Scope,

@@ -76,21 +76,18 @@ impl KeptCensus {
 
 impl<'a> Selection<'a> {
     /// Selects by these findings, and not by those of the filter.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_findings(self, findings: &[FindingKind]) -> Self {
         Self { mark_filter: MarkFilter::of(self.filter, findings), ..self }
     }
 
     /// As [`with_findings`](Self::with_findings), among the machines with these row keys. Retired ones are included.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_findings_among(self, findings: &[FindingKind], machines: &'a BTreeSet<Vec<u8>>) -> Self {
         Self { mark_filter: MarkFilter::with_retired(self.filter, findings), among: Some(machines), ..self }
     }
 
     /// Selects by these details too.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_details(self, details: DetailFilter) -> Self {
         Self { details, ..self }

@@ -134,7 +134,6 @@ impl KeptCensus {
 
 impl Selection<'_> {
     /// The figures of the scope. The filter does not apply.
-    #[doc(hidden)]
     pub fn all_figures(&self) -> latest::Figures {
         let mut figures = latest::Figures::default();
         let own = self.counts().iter().filter(|((combination, _), _)| self.is_in_scope(*combination));
@@ -143,7 +142,6 @@ impl Selection<'_> {
     }
 
     /// How many machines of the scope are in this condition; none in the past. The filter does not apply.
-    #[doc(hidden)]
     pub fn count_in(&self, condition: latest::Condition) -> u64 {
         let own = self.counts().iter().filter(|((combination, _), _)| self.is_in_scope(*combination));
         own.filter(|((_, mark), _)| mark.has_condition(condition))
@@ -152,7 +150,6 @@ impl Selection<'_> {
     }
 
     /// The figures of each group in `scope` that has machines.
-    #[doc(hidden)]
     pub fn all_by_group(&self, scope: &Scope) -> BTreeMap<String, latest::Figures> {
         let mut figures = BTreeMap::<_, latest::Figures>::new();
         for ((combination, mark), machines) in

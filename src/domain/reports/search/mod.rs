@@ -14,7 +14,6 @@
 //! The role `helpdesk` must learn a user's name from the caller. For that role only a whole account name matches, and
 //! parts of names change nothing in the answer.
 
-#[doc(hidden)]
 pub mod list;
 pub(crate) mod names;
 pub mod summary;

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::keys::rotation::MachineKeyState;
+use crate::latest::{Computer, ComputerFacts};
 
 const UPN: &str = "ada@corp.example";
 
@@ -27,9 +28,12 @@ fn another_name_of_the_owner_is_no_change_of_owner() {
         for mut fleet in linked() {
             files.into_iter().for_each(|(number, owner)| fleet.import_key_of(number, owner));
             assert_eq!([fleet.gets(ADA), fleet.gets(UPN)], [[1, 2]; 2]);
-            let (state, access) = (&fleet.replica.state, fleet.access("PC-1"));
+            let state = &fleet.replica.state;
+            let machine = lookup::machine(state, &id("PC-1")).unwrap().unwrap();
+            let computer =
+                ComputerFacts::of(state, Computer::read(state, &machine, fleet.now).unwrap()).unwrap();
             let older = MachineKeyState::of(state, lookup::key(state, key_id(1)).unwrap().unwrap()).unwrap();
-            assert_eq!(access.holders_of_any(state, &older).unwrap().len(), 1, "the page lists her too");
+            assert_eq!(computer.holders(state, &older).unwrap().len(), 1, "the page lists her too");
         }
     }
 }

@@ -98,7 +98,6 @@ impl Identity {
     }
 
     /// The name of a person, with an underscore in place of each character that an identity cannot have.
-    #[doc(hidden)]
     pub fn usable_name(name: &str) -> String {
         name.replace(|letter: char| !is_personal_letter(letter), "_")
     }
@@ -126,7 +125,6 @@ impl Identity {
     }
 
     /// Whether this is somebody else than the [person](Self::person) called `first`. Root on a node always is.
-    #[doc(hidden)]
     pub fn is_second_to(&self, first: &str) -> bool {
         self.role == Role::Node || self.person() != first
     }

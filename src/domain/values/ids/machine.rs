@@ -166,7 +166,6 @@ const GRAPH_VOLUMES: [&str; 3] = ["operatingsystemvolume", "fixeddatavolume", "r
 impl VolumeId {
     /// The volume of a text that a check-in sent in place of a key, and of a fleet's keys beyond their limit. There they
     /// neither replace nor hide the keys of the real volume.
-    #[doc(hidden)]
     pub const DOUBTFUL: &str = "crypt-doubtful";
 
     /// Whether both names mean one volume: `C`, `c:` and `C:\` do, and so does a GUID with and without the
@@ -189,13 +188,11 @@ impl VolumeId {
     }
 
     /// Whether an import has named it by the type of a removable drive.
-    #[doc(hidden)]
     pub fn is_of_removable_type(&self) -> bool {
         self.0.eq_ignore_ascii_case(GRAPH_VOLUMES[2])
     }
 
     /// Whether an import has given only the type of the drive, and that is not the system drive.
-    #[doc(hidden)]
     pub fn is_of_data_type(&self) -> bool {
         GRAPH_VOLUMES[1..].contains(&self.folded().as_str())
     }

@@ -43,7 +43,6 @@ impl Invalid {
     }
 
     /// The mistake in whole sentences, without the name of the field.
-    #[doc(hidden)]
     pub fn problem(&self) -> String {
         let expected = json::plain(self.clone()).expected;
         if expected.ends_with('.') {

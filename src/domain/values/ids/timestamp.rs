@@ -13,7 +13,6 @@ pub struct Timestamp(pub u64);
 
 impl Timestamp {
     /// The time for people, such as `2030-01-31 12:00 UTC`.
-    #[doc(hidden)]
     pub fn minute(self) -> String {
         format!("{:.16} UTC", self.to_string().replace('T', " "))
     }

@@ -30,7 +30,6 @@ pub(super) fn canonical(text: &str) -> Result<Secret, Invalid> {
 }
 
 /// Whether `text` has the form of Fleet's passphrase: 4 groups of 8 letters and digits. Half a key of systemd has not.
-#[doc(hidden)]
 pub fn is_of_fleet(text: &str) -> bool {
     let is_group = |group: &str| group.len() == 8 && group.bytes().all(|byte| byte.is_ascii_alphanumeric());
     text.split('-').count() == 4

@@ -128,21 +128,9 @@ impl Consensus {
         self.disk_loss().voting_state()
     }
 
-    #[deprecated(note = "use `voting_state`")]
-    #[doc(hidden)]
-    pub fn trust(&self) -> VotingState {
-        self.voting_state()
-    }
-
     /// What the log of this node lacks; `None` unless the node is recovering.
     pub fn shortfall(&self) -> Option<Shortfall> {
         self.storage().doubt.current()
-    }
-
-    #[deprecated(note = "use `shortfall`")]
-    #[doc(hidden)]
-    pub fn doubt(&self) -> Option<Shortfall> {
-        self.shortfall()
     }
 
     /// Checks that this node votes.

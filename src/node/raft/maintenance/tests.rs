@@ -9,8 +9,8 @@ use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::values::ids::{KeyId, Timestamp};
 use strongroom_domain::values::secrets::SecretKind;
+use strongroom_protocol::proto::FailingDuty;
 use strongroom_protocol::proto::StatusResponse;
-use strongroom_protocol::proto::latest::FailingDuty;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use uuid::Uuid;
@@ -40,9 +40,9 @@ async fn admin_page(fixture: &Fixture, path: &str) -> String {
 /// The status as node 1 gives it, once node 2 has answered in time.
 async fn status(fixture: &Fixture) -> (StatusResponse, Vec<FailingDuty>) {
     for _ in 0..100 {
-        let (status, added) = fixture.client("helpdesk", &[1]).status_with_additions().await.unwrap();
+        let status = fixture.client("helpdesk", &[1]).status().await.unwrap();
         if status.nodes.iter().all(|node| node.reachable) {
-            return (status, added.failing_duties);
+            return (status.clone(), status.failing_duties);
         }
     }
     panic!("node 2 never answers");

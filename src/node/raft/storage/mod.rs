@@ -74,7 +74,6 @@ pub struct HeldLog {
 }
 
 /// The next step that removes erased data from the log and the snapshots.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErasureStep {
     /// Fill the open chunk of the log, so that it closes.
@@ -235,7 +234,6 @@ impl Storage {
     ///
     /// # Errors
     /// [`StoreError::Log`] if the log cannot be read; [`StoreError::DiskFull`] if a snapshot would not fit.
-    #[doc(hidden)]
     pub fn next_erasure_step(&self, erasure: LogPosition) -> Result<Option<ErasureStep>, StoreError> {
         let (applied, snapshots) = (self.state_store.applied(), self.state_store.snapshots());
         // The log of such a node may be all that can repair it.

@@ -41,7 +41,6 @@ impl OfflineDisk {
     }
 
     /// As [`OfflineDisk::open`], also for a backup or a folder of backups.
-    #[doc(hidden)]
     pub fn open_source(path: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {
         Self::of(backups::read(path, &key)?.map_or_else(|| Remains::read(path), Ok)?, path, key)
     }
@@ -132,7 +131,6 @@ impl OfflineDisk {
     }
 
     /// Whether the newest state on this disk says that `key` unlocks a lost machine.
-    #[doc(hidden)]
     pub fn is_lost(&self, key: &KeyRecord) -> Result<bool, NodeError> {
         Ok(need::is_lost(&self.0.remains.state, key)?)
     }
@@ -143,13 +141,11 @@ impl OfflineDisk {
     }
 
     /// All reveals, enrolments and endings of rights, page by page.
-    #[doc(hidden)]
     pub fn changes(&self) -> impl Iterator<Item = Result<Vec<LostChange>, NodeError>> {
         self.0.changes()
     }
 
     /// What must reach the cluster before `keys`: their need for approval.
-    #[doc(hidden)]
     pub fn needs_of(&self, keys: &[LostKey]) -> Result<Vec<LostChange>, NodeError> {
         Ok(self.0.needs_of(keys.iter().map(|lost| &lost.found.key))?)
     }

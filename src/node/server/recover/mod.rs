@@ -63,7 +63,6 @@ pub struct RecoveryPlan {
 
 impl RecoveryPlan {
     /// Lets the only voter begin a new cluster, although it is a quorum. That is how it gets a CA that its clients trust.
-    #[doc(hidden)]
     pub fn allow_only_voter(&mut self) {
         let node = self.survey.node;
         self.objections
@@ -163,7 +162,6 @@ pub async fn recover(config: &Config, order: &RecoveryOrder) -> Result<Recovered
 }
 
 /// What an operator must check after a recovery.
-#[doc(hidden)]
 pub struct Remarks {
     /// Why clients may refuse the new cluster, and the offline recipients whose plugins have failed.
     pub warnings: Vec<String>,
@@ -172,7 +170,6 @@ pub struct Remarks {
 }
 
 /// As [`recover`]. The root of an `offline` identity signs the new CA, as in the restore of a backup.
-#[doc(hidden)]
 pub fn recover_with<'a>(
     config: &'a Config,
     order: &'a RecoveryOrder,

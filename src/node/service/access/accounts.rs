@@ -10,7 +10,7 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{Invalid, UserName};
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     self, ImportAccountsRequest, ImportAccountsResponse, ListAccountsRequest, ListAccountsResponse,
 };
 use strongroom_store::view::Transaction;
@@ -83,7 +83,7 @@ impl Service {
         let page =
             self.read_state(move |view| Ok(accounts::enabled_in(view, &domain, after.as_ref(), now())?));
         let page = page.await?;
-        let message = |names: Vec<UserName>| latest::ImportedPerson {
+        let message = |names: Vec<UserName>| proto::ImportedPerson {
             names: names.into_iter().map(String::from).collect(),
         };
         Ok(ListAccountsResponse { accounts: page.into_iter().map(message).collect() })
@@ -112,7 +112,7 @@ impl Service {
     }
 }
 
-fn account(message: &latest::ImportedAccount) -> Result<ImportedAccount, Invalid> {
+fn account(message: &proto::ImportedAccount) -> Result<ImportedAccount, Invalid> {
     let names = message.names.iter().map(|name| name.parse::<UserName>()).collect::<Result<_, _>>()?;
     let status = AccountStatus { is_disabled: message.disabled, is_expired: message.expired };
     Ok(ImportedAccount { names, status, is_of_directory: message.of_directory, is_renamed: false })

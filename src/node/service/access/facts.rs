@@ -21,7 +21,7 @@ use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyFacts, ListLapsedResponse, MachineFacts, NameFacts,
     PersonFacts,
 };

@@ -22,7 +22,7 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{DeviceId, Invalid, LOCAL_DOMAIN, MachineId, UserName};
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
     ShowPersonRequest,

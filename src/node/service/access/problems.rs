@@ -7,7 +7,7 @@ use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::latest::{Cause, Computer, Problem, is_data_drive};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::KeyId;
-use strongroom_protocol::proto::latest::AccessProblem;
+use strongroom_protocol::proto::AccessProblem;
 
 use super::reasons::Answer;
 use crate::key_cause::Step;

@@ -11,7 +11,7 @@ use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
-use strongroom_protocol::proto::latest::{AccessProblem, KeyAnswer, UserFacts};
+use strongroom_protocol::proto::{AccessProblem, KeyAnswer, UserFacts};
 
 use super::problems;
 use crate::key_cause;

@@ -24,12 +24,12 @@ use strongroom_domain::state::StateError;
 use strongroom_domain::values::ids::{Invalid, NodeId, Timestamp, UserName};
 use strongroom_domain::values::secrets::check_is_none;
 use strongroom_domain::values::typed::lower;
-use strongroom_protocol::proto::latest::audit_part::Part;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::audit_part::Part;
+use strongroom_protocol::proto::peer::AuditCheckpointRequest;
+use strongroom_protocol::proto::{
     AuditBegin, AuditLine, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, NodeCheckpoint,
     ReadAuditRequest,
 };
-use strongroom_protocol::proto::peer::AuditCheckpointRequest;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_store::view::View;
 use tokio::time::timeout;

@@ -2,7 +2,7 @@
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::latest::{AgentReport, Bundle, HardwareTest, SecureBootBinding};
-use strongroom_protocol::proto::latest::{AgentFacts, AgentFault};
+use strongroom_protocol::proto::{AgentFacts, AgentFault};
 
 /// `None` unless the last report of the machine came with an [`AgentReport`].
 pub(crate) fn agent_facts(bundle: &Bundle) -> Option<AgentFacts> {

@@ -15,7 +15,7 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::{Bundle, ReportKind, lookup};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{MachineId, RequestId, Role, Timestamp};
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     Consistency, DecideExemptionRequest, DecideExemptionResponse, GetComplianceRequest,
     GetComplianceResponse, ListExemptionsRequest, ListExemptionsResponse, PutComplianceRequest,
     PutComplianceResponse, RequestExemptionRequest, RequestExemptionResponse, SetCompliancePolicyRequest,

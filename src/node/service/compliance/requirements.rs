@@ -9,7 +9,7 @@ use strongroom_domain::machines::reported::words::{Cipher, VolumeKind};
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::MachineId;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     Consistency, DriveRequirements, MachineRequirements, ShowRequirementsRequest,
 };
 use tokio::time::timeout;

@@ -1,8 +1,6 @@
 //! The quiet round of an agent: the answer to its report carries everything else that it would ask.
 
-use strongroom_protocol::proto::latest::{
-    PutComplianceRequest, PutComplianceResponse, RoundAnswers, RoundQuestions,
-};
+use strongroom_protocol::proto::{PutComplianceRequest, PutComplianceResponse, RoundAnswers, RoundQuestions};
 
 use crate::raft::NodeError;
 use crate::service::authz::Caller;

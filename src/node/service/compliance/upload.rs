@@ -19,7 +19,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
 use strongroom_domain::values::ids::Role;
 use strongroom_domain::values::refusal::Refusal;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     self as proto, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse, WaitingUsers,
 };
 use strongroom_protocol::wording;

@@ -23,7 +23,7 @@ use strongroom_domain::state::growth::{AddedRow as _, Grown};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Invalid, MachineId, RequestId, Role};
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     ApproveInvitationRequest, DecideExemptionRequest, GuardedRequest, LiftBlockRequest, LiftBlockResponse,
     ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest, ShowRequestRequest,
     ShowRequestResponse, TwoPersonControl, WithdrawInvitationRequest,

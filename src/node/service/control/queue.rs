@@ -11,7 +11,7 @@ use strongroom_domain::latest::Policy;
 use strongroom_domain::order::Order as _;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Identity, MachineId, RequestId, Role, Timestamp};
-use strongroom_protocol::proto::latest::{Exemption, GuardedRequest, RequestedMachine, ShowRequestResponse};
+use strongroom_protocol::proto::{Exemption, GuardedRequest, RequestedMachine, ShowRequestResponse};
 
 use super::difference;
 use crate::raft::{NodeError, now};

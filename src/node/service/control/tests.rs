@@ -43,11 +43,11 @@ async fn root_sees_the_difference_of_a_policy_and_is_the_second_person() {
     let fixture = Fixture::new(1);
     let running = first_node(&fixture).await;
     let (officer, root) = (fixture.client("officer", &[1]), root(&fixture, 1, 1));
-    let (status, additions) = officer.status_with_additions().await.unwrap();
-    assert!(additions.advice.iter().any(|advice| advice.contains("approval require on")));
+    let status = officer.status().await.unwrap();
+    assert!(status.advice.iter().any(|advice| advice.contains("approval require on")));
     assert!(status.warnings.iter().all(|warning| !warning.contains("two-person")));
     assert!(officer.require_approval(true).await.unwrap().on);
-    assert!(officer.status_with_additions().await.unwrap().1.advice.is_empty());
+    assert!(officer.status().await.unwrap().advice.is_empty());
 
     let policy = r#"{"limits": {"person_per_day": 900}}"#;
     let id = request_of(officer.set_policy(policy, 0).await);

@@ -12,7 +12,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::{LogPosition, Rows as _};
 use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     self as proto, CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
 };
 use strongroom_store::view::Transaction;

@@ -18,7 +18,7 @@ use strongroom_domain::reports::lookup::{self, Query};
 use strongroom_domain::state::{Row as _, Rows, StateError};
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
 use strongroom_domain::values::secrets::check_is_none;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ImportFacts, ListDeparturesRequest,
     ListDeparturesResponse, ListImportsRequest, ListImportsResponse, MachineFacts, UndoImportRequest,
     VerifyKeysRequest, VerifyKeysResponse,

@@ -16,9 +16,7 @@ use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{Row, Rows, StateError};
 use strongroom_domain::values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
-use strongroom_protocol::proto::latest::{
-    CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest,
-};
+use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
 
 use super::PAGE_ROWS;
 use crate::raft::NodeError;

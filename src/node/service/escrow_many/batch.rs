@@ -19,8 +19,8 @@ use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, RequestId};
 use strongroom_domain::values::sealed::sealed_bytes;
 use strongroom_domain::values::secrets::SECRET_MAX_BYTES;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
-use strongroom_protocol::proto::latest::{EscrowManyResponse, WaitingUsers};
 use strongroom_protocol::proto::{EscrowManyAnswer, EscrowRequest, KeptRecord};
+use strongroom_protocol::proto::{EscrowManyResponse, WaitingUsers};
 use tokio::time::Instant;
 
 use crate::metrics::EscrowOutcome;

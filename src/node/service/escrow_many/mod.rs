@@ -18,7 +18,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_protocol::proto::latest::{EscrowManyRequest, EscrowManyResponse, EscrowRequest};
+use strongroom_protocol::proto::{EscrowManyRequest, EscrowManyResponse, EscrowRequest};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 

@@ -5,7 +5,7 @@ use strongroom_domain::audit::evidence::{BoundedList, TextTime};
 use strongroom_domain::compliance::ReasonKind;
 use strongroom_domain::latest::MachineLine;
 use strongroom_domain::values::ids::Timestamp;
-use strongroom_protocol::proto::latest::{ListAccessRequest, Profile};
+use strongroom_protocol::proto::{ListAccessRequest, Profile};
 
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};

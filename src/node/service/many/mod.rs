@@ -16,7 +16,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::values::ids::{KeyId, MachineId, RequestId, Role};
 use strongroom_domain::values::refusal::Refusal;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, LeftOutKey, RevealManyRequest, RevealManyResponse, RevealedKey,
 };
 use strongroom_store::view::View;

@@ -6,7 +6,7 @@ use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateError;
 use strongroom_domain::values::ids::{MachineId, RequestId, Role};
-use strongroom_protocol::proto::latest::{GuardedRequest, RequestedMachine, ShowRequestResponse};
+use strongroom_protocol::proto::{GuardedRequest, RequestedMachine, ShowRequestResponse};
 use strongroom_store::view::View;
 
 use crate::approval_cause::is_lost;

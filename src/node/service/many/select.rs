@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use strongroom_domain::access::approvals::many::select::{self, Filter};
 use strongroom_domain::access::approvals::request::LISTED_MAX;
 use strongroom_domain::values::ids::{Invalid, MachineId, RequestId};
-use strongroom_protocol::proto::latest::AskManyRequest;
+use strongroom_protocol::proto::AskManyRequest;
 
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};

@@ -2,7 +2,7 @@
 
 use strongroom_domain::access::disclosure::wave::{self, STEP_MACHINES, Wave};
 use strongroom_domain::values::ids::{MachineId, Role};
-use strongroom_protocol::proto::latest::RevealWave;
+use strongroom_protocol::proto::RevealWave;
 
 use crate::raft::NodeError;
 use crate::service::authz::Caller;

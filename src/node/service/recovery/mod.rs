@@ -24,7 +24,7 @@ use strongroom_domain::values::ids::KeyId;
 use strongroom_domain::values::ids::UserName;
 use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::values::secret::Secret;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
 use strongroom_protocol::signed::receipt::disclosure::OnRecord;

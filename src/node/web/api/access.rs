@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use strongroom_domain::policy::Operation;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     ChangeMachineRequest, ListLapsedRequest, ListLapsedResponse, ListUnassignedRequest,
     ListUnassignedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
     ShowPersonRequest,

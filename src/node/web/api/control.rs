@@ -1,7 +1,7 @@
 //! Two-person control: the requests that are no reveals, the switch, and lifting a block.
 
 use serde::{Deserialize, Serialize};
-use strongroom_protocol::proto::latest::{ListRequestsResponse, ShowRequestResponse, TwoPersonControl};
+use strongroom_protocol::proto::{ListRequestsResponse, ShowRequestResponse, TwoPersonControl};
 use utoipa::ToSchema;
 
 use super::{ApiCall, ApiResult, json_response};

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use strongroom_domain::policy::Operation;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ListDeparturesRequest, ListDeparturesResponse,
     MachineFacts,
 };

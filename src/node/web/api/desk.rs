@@ -7,8 +7,8 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::tally::DAY_MS;
+use strongroom_protocol::proto::FindResponse;
 use strongroom_protocol::proto::json::{JournalReport, RevealDetails};
-use strongroom_protocol::proto::latest::FindResponse;
 use strongroom_protocol::proto::{
     Consistency, DecideApprovalRequest, FindRequest, Freshness, RecoverRequest, SearchRequest, SearchResponse,
 };
@@ -176,10 +176,10 @@ async fn ask_for_key(call: &ApiCall, escalates: bool) -> ApiResult {
     let (request_id, key_id, user) = (call.request_id(), call.http.id.clone(), user.unwrap_or_default());
     let caller = call.caller(Operation::Recover);
     let request = RecoverRequest { request_id, key_id, reason, user, package };
-    let (revealed, warning) = if escalates {
-        call.service().escalate(&caller, request).await?.split()
+    let revealed = if escalates {
+        call.service().escalate(&caller, request).await?
     } else {
-        call.service().recover(&caller, request).await?.split()
+        call.service().recover(&caller, request).await?
     };
     let secret = str::from_utf8(&revealed.secret).map_err(|_| {
         ServiceError::internal(
@@ -190,7 +190,7 @@ async fn ask_for_key(call: &ApiCall, escalates: bool) -> ApiResult {
     let answer = RevealAnswer {
         secret,
         package: Some(package.as_str()).filter(|package| !package.is_empty()),
-        details: RevealDetails::of(&revealed).with(&warning),
+        details: RevealDetails::of(&revealed),
         receipt: revealed.receipt.clone().and_then(|receipt| receipt.try_into().ok()),
     };
     // At full size from the start: a buffer that grows leaves copies of the secret that nobody wipes.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{Invalid, Timestamp};
 use strongroom_domain::values::secret::Secret;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, EnrolRequest, EscrowRequest, ListRefusalsRequest,
     ListRefusalsResponse, MachineRequirements, PutComplianceRequest, RotationRequest, RotationResponse,
     ShowRequirementsRequest, WaitingUsers,

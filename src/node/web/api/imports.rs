@@ -8,7 +8,7 @@ use strongroom_domain::values::ids::{Invalid, MachineId, RequestId, Timestamp, V
 use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     CorrectionStep, EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest, ImportNotes,
     ListImportsRequest, ListImportsResponse, UndoImportRequest, VerifyKeysRequest, VerifyKeysResponse,
     WaitingUsers,

@@ -5,7 +5,7 @@ use strongroom_domain::policy::{Operation, ticket};
 use strongroom_domain::values::ids::{Role, Timestamp};
 use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::Freshness;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, LeftOutKey, RevealManyRequest, RevealWave, RevealedKey,
 };
 use utoipa::ToSchema;

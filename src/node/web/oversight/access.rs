@@ -2,7 +2,7 @@
 
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::UserName;
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     ChangeKeyRequest, ChangeMachineRequest, ListUnassignedRequest, ListUnassignedResponse, MachineFacts,
     PersonFacts, ReleasePersonRequest, ShowMachineRequest, ShowPersonRequest,
 };

@@ -15,8 +15,8 @@ use strongroom_domain::latest::Event;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_domain::values::tally::DAY_MS;
-use strongroom_protocol::proto::latest::audit_part::Part;
-use strongroom_protocol::proto::latest::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
+use strongroom_protocol::proto::audit_part::Part;
+use strongroom_protocol::proto::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
 use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};

@@ -2,7 +2,7 @@
 
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{Identity, Role};
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     LiftBlockRequest, ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest, ShowRequestRequest,
     ShowRequestResponse, TwoPersonControl,
 };

@@ -14,7 +14,7 @@ use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::values::ids::{MachineId, Timestamp};
-use strongroom_protocol::proto::latest::{AgentFacts, CustodyRequest};
+use strongroom_protocol::proto::{AgentFacts, CustodyRequest};
 use utoipa::ToSchema;
 
 use super::fleet::MachineSummary;

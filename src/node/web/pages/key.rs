@@ -14,7 +14,7 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::{SecretKind, luks};
-use strongroom_protocol::proto::latest::RevealWarning;
+use strongroom_protocol::proto::RevealWarning;
 use strongroom_protocol::proto::{FindRequest, RecoverRequest, RecoverResponse};
 use zeroize::Zeroizing;
 
@@ -89,12 +89,12 @@ pub(super) async fn reveal(v: &PageRequest, to: &Identity, asked: Reveal) -> Pag
         "" => v.service().recover(&caller, request).await,
         _ => v.service().escalate(&caller, request).await,
     };
-    let (key, warning) = match revealed {
-        Ok(key) => key.split(),
+    let key = match revealed {
+        Ok(key) => key,
         Err(error) => return denied(v, to, &asked, error),
     };
     let secret = str::from_utf8(&key.secret).map_err(|_| ServiceError::internal("the secret is not text"))?;
-    let kind = key.kind.parse()?;
+    let (kind, warning) = (key.kind.parse()?, key.warning.clone().unwrap_or_default());
     let has_package = kind == SecretKind::BitlockerPackage || stores_package(v, to, asked.key_id).await;
     let is_report_only = kind != SecretKind::FilevaultRecovery && is_report_only(v, &key.machine).await;
     let page =

@@ -11,7 +11,7 @@ use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::{Shape, TERM_MAX_CHARS, Term, fold, is_recovery_key};
 use strongroom_domain::values::ids::{Identity, MachineId, Timestamp};
 use strongroom_domain::values::secrets::SecretKind;
-use strongroom_protocol::proto::latest::FindResponse;
+use strongroom_protocol::proto::FindResponse;
 use strongroom_protocol::proto::{FindRequest, FoundMachine, Key, SearchRequest};
 
 use super::frame::render;

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 pub use self::sheets::{SheetWords, security_policy};
 use super::csv::{FORMULAS, csv_line};
-use super::latest::{RevealManyResponse, RevealedKey};
+use super::{RevealManyResponse, RevealedKey};
 
 /// Boot media look for the first two names. With a byte order mark, some would not find the first.
 const CSV_HEADER: &str = "KeyID,RecoveryKey,Machine,Volume,Note\n";

@@ -12,7 +12,7 @@ use strongroom_domain::values::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::is_bitlocker;
-use crate::proto::latest::{LeftOutKey, RevealedKey};
+use crate::proto::{LeftOutKey, RevealedKey};
 
 const STYLE: &str = include_str!("sheets.css");
 /// Longest text in bars. A laser scanner does not reach across a wider barcode.

@@ -1,7 +1,7 @@
 //! The tests of the portal print the sheets, and read their codes back.
 
 use super::*;
-use crate::proto::latest::LeftOutKey;
+use crate::proto::LeftOutKey;
 
 const ID: &str = "655fc934-53d5-4a53-8f0e-0d2f6f0a7d12";
 const PASSWORD: &str = "660000-660011-660022-660033-660044-660055-660066-660077";

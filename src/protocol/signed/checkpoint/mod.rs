@@ -9,8 +9,6 @@ use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
 
 use super::json::{hash, text};
-#[doc(hidden)]
-pub use super::statement::StatementError as CheckpointError;
 use super::statement::{Signed, SignedBytes, Statement, StatementError};
 use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
 

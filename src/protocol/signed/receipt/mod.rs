@@ -34,10 +34,6 @@ flat_receipt!(
     }
 );
 
-// No type alias: `use ReceiptError::Unverified` does not work through one.
-#[doc(hidden)]
-pub use super::statement::StatementError as ReceiptError;
-
 /// A node's statement that the cluster has escrowed a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct EscrowStatement {

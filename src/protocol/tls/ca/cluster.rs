@@ -133,7 +133,6 @@ impl ClusterAuthority {
     /// They begin with a line in which each CA signs the next, because OpenSSL tries only one way up. webpki follows no
     /// longer line than that of [`CLUSTER_AUTHORITIES_MAX`] CAs. So every CA that is left over signs its end, the first CA
     /// before the others.
-    #[doc(hidden)]
     pub fn links(&self) -> Result<Vec<Vec<u8>>, TlsError> {
         let endorsement = self.extension.endorsement.as_ref();
         // The first CA has a place of its own, and so have the endorsed CA and its root.

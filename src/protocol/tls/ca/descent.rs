@@ -29,7 +29,6 @@ pub(super) struct Descent {
     withdrawn: Vec<String>,
 }
 
-#[doc(hidden)]
 impl ClusterAuthority {
     /// The certificate and the descent of the last CA that has withdrawn a former one. A restore withdraws none.
     pub fn descent(&self) -> Result<Option<[Vec<u8>; 2]>, TlsError> {

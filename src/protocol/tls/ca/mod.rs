@@ -27,7 +27,6 @@ use index::{IndexRecord, LockedIndex};
 use params::{authority_params, date, leaf_params, random_serial};
 pub(super) use params::{cluster_of, generate_key, key_of_seed};
 use rcgen::{CertificateRevocationListParams, Issuer, KeyPair, RevokedCertParams, SerialNumber};
-#[doc(hidden)]
 pub use roots::is_root_certificate;
 use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, Role};
 use strongroom_domain::values::secret::Secret;

@@ -95,7 +95,6 @@ pub(super) struct Endorsement {
     pub(super) certificate: Vec<u8>,
 }
 
-#[doc(hidden)]
 impl ClusterAuthority {
     /// The CA with these keys and this [extension](ClusterAuthority::extension); `None` if they make none.
     pub fn of_extended(keys: Vec<AuthorityKey>, extension: &[u8]) -> Option<Self> {

@@ -27,7 +27,6 @@ use crate::tls::unix_now;
 
 /// What revocation lists know of a path: the issuer and the serial number of each certificate. Unlike the
 /// certificates, it fits in a link or a cookie.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathSerials(Vec<(u64, Vec<u8>)>);
 
@@ -126,7 +125,6 @@ impl TrustAnchors {
     }
 
     /// A warning for each list that is past its `nextUpdate`.
-    #[doc(hidden)]
     pub fn outdated_lists(&self) -> impl Iterator<Item = String> {
         self.stale_revocation_lists(unix_now()).map(|list| {
             let (issuer, which) = (&list.issuer, list.describe());
@@ -208,7 +206,6 @@ impl TrustAnchors {
     /// Whether a certificate of a path is on a list that the key of its own issuer signed. The scope
     /// of a list does not matter: it limits the certificates that are valid if they are not on the list, and
     /// a serial number identifies one certificate of a CA.
-    #[doc(hidden)]
     pub fn revokes(&self, path: &PathSerials) -> bool {
         let in_force = &self.revocation_lists;
         path.0.iter().any(|(issuer, serial)| {

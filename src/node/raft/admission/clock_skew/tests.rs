@@ -244,7 +244,7 @@ async fn the_status_says_until_when_cluster_time_stands_still() {
     fixture.initialize(1).await;
     let only = fixture.serve(1).await;
     let client = fixture.client("operator", &[1]);
-    let advice = async || client.status_with_additions().await.unwrap().1.advice.concat();
+    let advice = async || client.status().await.unwrap().advice.concat();
     assert!(!advice().await.contains("time is frozen"));
     only.node.clock().set_ahead(Duration::from_secs(3_600));
     until("the only clock counts as right", || only.node.clock().is_trusted()).await;

@@ -1,7 +1,7 @@
 //! The users of a computer, and the computers of a person. Each source makes an assignment of its own, but an officer
 //! removes them together, so the pages list them together.
 
-use strongroom_protocol::proto::latest::{AssignmentFacts, MachineFacts};
+use strongroom_protocol::proto::{AssignmentFacts, MachineFacts};
 
 /// The assignments of one user to one computer that are current, or that ended together.
 pub(super) struct AssignmentRow<'a> {

@@ -230,7 +230,7 @@ impl RecordPage<'_> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_protocol::proto::latest::AuditLine;
+    use strongroom_protocol::proto::AuditLine;
 
     use super::*;
     use crate::web::pages::texts::TEXTS;

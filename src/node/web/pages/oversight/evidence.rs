@@ -8,7 +8,7 @@ use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::compliance::Status;
 use strongroom_domain::latest::FindingKind;
 use strongroom_domain::values::tally::DAY_MS;
-use strongroom_protocol::proto::latest::AuditLine;
+use strongroom_protocol::proto::AuditLine;
 use strongroom_protocol::signed::evidence::EvidenceFile;
 use strongroom_util::shell;
 

@@ -7,7 +7,7 @@ use strongroom_domain::compliance::{FindingKind, ReasonKind, Status};
 use strongroom_domain::latest::Condition;
 use strongroom_domain::reports::census::LineOrder;
 use strongroom_domain::reports::search::term::is_recovery_key;
-use strongroom_protocol::proto::latest::RevealWave;
+use strongroom_protocol::proto::RevealWave;
 
 use super::fleet_problems::{Problem, Subset};
 use super::lists::ListTask;

@@ -7,7 +7,7 @@ use askama::Template;
 use strongroom_domain::access::approvals as rules;
 use strongroom_domain::access::approvals::request::{Request, RequestedAction};
 use strongroom_domain::values::ids::{Identity, Timestamp};
-use strongroom_protocol::proto::latest::{GuardedRequest, RequestedMachine};
+use strongroom_protocol::proto::{GuardedRequest, RequestedMachine};
 use tokio::time::timeout;
 
 use super::answer;

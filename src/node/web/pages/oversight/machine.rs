@@ -6,7 +6,7 @@ use strongroom_domain::latest::ModeDecision;
 use strongroom_domain::latest::{Cause, Problem};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{MachineId, UserName};
-use strongroom_protocol::proto::latest::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
+use strongroom_protocol::proto::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
 use strongroom_util::shell;
 
 use super::assignments::AssignmentRow;

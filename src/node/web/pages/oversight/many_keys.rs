@@ -10,7 +10,7 @@ use strongroom_domain::values::ids::{RequestId, Timestamp};
 use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::computer_list::{ComputerList, Fault, Purpose};
 use strongroom_protocol::proto::key_list::{KeyList, SheetWords, security_policy};
-use strongroom_protocol::proto::latest::{
+use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, GuardedRequest, LeftOutKey, RevealManyRequest,
 };
 

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use strongroom_domain::policy::Operation;
-use strongroom_protocol::proto::latest::PersonFacts;
+use strongroom_protocol::proto::PersonFacts;
 
 use super::assignments::AssignmentRow;
 use super::{answer, confirm, or_problem};

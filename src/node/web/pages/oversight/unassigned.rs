@@ -3,7 +3,7 @@
 use askama::Template;
 use strongroom_domain::latest::Cause;
 use strongroom_domain::policy::Operation;
-use strongroom_protocol::proto::latest::UnassignedMachine;
+use strongroom_protocol::proto::UnassignedMachine;
 
 use super::answer;
 use crate::key_cause::Step;

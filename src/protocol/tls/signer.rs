@@ -1,11 +1,11 @@
-//! Functions of the first release that the library no longer uses itself.
+//! Signs a program's own messages with its identity.
 
 use std::sync::Arc;
 
 use strongroom_domain::values::ids::Identity;
 
 use super::credentials::Credentials;
-use super::{SigningTime, Tls, TlsError, TrustAnchors, unix_now};
+use super::{SigningTime, Tls, TlsError, unix_now};
 
 /// A private key and its certificates, which a reload does not separate.
 pub struct Signer(Arc<Credentials>);
@@ -34,20 +34,6 @@ impl Signer {
     }
 }
 
-impl TrustAnchors {
-    /// As [`TrustAnchors::verify_signed`], for a signature made at `since` (Unix seconds) or later.
-    #[deprecated(note = "use `verify_signed` with `SigningTime::NotBefore`")]
-    pub fn verify_signed_since(
-        &self,
-        certificates: &[Vec<u8>],
-        message: &[u8],
-        signature: &[u8],
-        since: u64,
-    ) -> Result<Identity, TlsError> {
-        self.verify_signed(certificates, message, signature, SigningTime::NotBefore(since))
-    }
-}
-
 impl From<Option<u64>> for SigningTime {
     /// At this time, or now.
     fn from(at: Option<u64>) -> Self {
@@ -56,14 +42,13 @@ impl From<Option<u64>> for SigningTime {
 }
 
 #[cfg(test)]
-#[allow(deprecated)]
 mod tests {
     use strongroom_domain::values::ids::Role;
 
     use crate::tls::testing::TestCa;
 
     #[test]
-    fn a_signature_verifies_with_the_calls_of_the_first_release() {
+    fn a_signature_verifies_for_its_text_and_its_time() {
         let ca = TestCa::new("acme");
         let tls = ca.tls(Role::Node, "1");
         let (signer, trust) = (tls.signer(), tls.trust());
@@ -71,6 +56,5 @@ mod tests {
         assert_eq!(&trust.verify_signed(&chain, b"text", &signature, None).unwrap(), signer.identity());
         trust.verify_signed(&chain, b"other", &signature, None).unwrap_err();
         trust.verify_signed(&chain, b"text", &signature, Some(1)).expect_err("before the certificate");
-        trust.verify_signed_since(&chain, b"text", &signature, 1).unwrap();
     }
 }
