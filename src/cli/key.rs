@@ -14,7 +14,7 @@ pub(super) enum KeyCommand {
     /// Put a conflicting, withdrawn or withheld key back into use.
     ///
     /// The key gets its original key ID back. Any other key with that ID is withdrawn.
-    #[command(visible_alias = "use", alias = "restore")]
+    #[command(visible_alias = "use")]
     Accept(KeyArgs),
     /// Move a key to another computer. The users of that computer can then get it.
     Move {

@@ -157,9 +157,7 @@ enum RootCommand {
     #[command(subcommand)]
     Report(report::ReportCommand),
     /// Reveal recovery keys. The audit trail records each one.
-    ///
-    /// `recover` is an older name of this command.
-    #[command(alias = "recover")]
+    #[command(visible_alias = "recover")]
     Reveal(reveal::RevealCommand),
     /// Check whether a key rotation is due, or confirm one.
     #[command(subcommand)]
@@ -279,16 +277,14 @@ fn command() -> clap::Command {
             _ => offline(command),
         }),
         "completions" | "demo" | "dev" | "health" | "init" | "install" | "join" | "man" | "receipt"
-        | "recover-cluster" | "restore" | "server" | "setup" | "uninstall" => offline(subcommand),
+        | "restore" | "server" | "setup" | "uninstall" => offline(subcommand),
         "compliance" => subcommand.mut_subcommand("schema", offline),
         "backup" => subcommand.mut_subcommands(|command| match command.get_name() {
-            "hook" | "restore" | "show" | "verify" => offline(command),
+            "hook" | "verify" => offline(command),
             _ => command,
         }),
         "key" if cfg!(unix) => subcommand.mut_subcommand("show", offline),
-        "keyring" if cfg!(unix) => {
-            subcommand.mut_subcommand("open", offline).mut_subcommand("reseal-identity", offline)
-        }
+        "keyring" if cfg!(unix) => subcommand.mut_subcommand("reseal-identity", offline),
         _ => subcommand,
     })
 }

@@ -40,7 +40,7 @@ pub(super) struct SetArgs {
     #[arg(long, value_name = "VERSION")]
     pub(super) replaces: Option<u64>,
     /// Only validate the file, without contacting a node.
-    #[arg(long, alias = "check", conflicts_with = "replaces")]
+    #[arg(long, visible_alias = "check", conflicts_with = "replaces")]
     pub(super) dry_run: bool,
 }
 

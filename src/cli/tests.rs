@@ -83,11 +83,11 @@ fn every_command_of_the_contract_parses() {
         "member transfer 2 --dry-run",
         "keyring status",
         "keyring rotate",
-        "keyring open --data D --identity F",
-        "keyring open --data D --identity F --key-id b0b1c2d3 --machine M",
-        "keyring open --data D --identity F --export E",
-        "salvage --data D --identity F",
-        "salvage --data D --identity F --apply",
+        "key show D --identity F",
+        "key show D --identity F --key-id b0b1c2d3 --machine M",
+        "key show D --identity F --export E",
+        "salvage D --identity F",
+        "salvage D --identity F --apply",
         "bench escrow --clients 64 --seconds 10 --output json",
         &format!("bench find --key-id {id} --key-id {id}"),
         &format!("bench recover --key-id {id} --clients 2"),
@@ -99,21 +99,18 @@ fn every_command_of_the_contract_parses() {
 }
 
 #[test]
-fn an_older_name_means_the_same_as_the_new_one() {
+fn an_alias_means_the_same_as_the_main_name() {
     let id = "b0b1c2d3-0000-4000-8000-000000000001";
-    for (line, older, new) in [
+    for (line, alias, main) in [
         ("install NAME", "--plan", "--dry-run"),
-        ("backup restore F NAME", "--plan", "--dry-run"),
-        ("recover-cluster NAME", "--plan", "--dry-run"),
         ("policy set F NAME", "--check", "--dry-run"),
         ("compliance policy set F NAME", "--check", "--dry-run"),
-        ("key NAME 3f1c0d52", "restore", "accept"),
         ("server NAME", "--check", "--dry-run"),
         (&format!("NAME {id} --reason x"), "recover", "reveal"),
         (&format!("bench NAME --key-id {id}"), "recover", "reveal"),
     ] {
         let parsed = |name| format!("{:?}", parse(&line.replace("NAME", name)).unwrap());
-        assert_eq!(parsed(older), parsed(new));
+        assert_eq!(parsed(alias), parsed(main));
     }
 }
 
@@ -143,14 +140,7 @@ fn the_words_of_the_portal_are_commands_too() {
 
 #[test]
 fn the_commands_for_a_node_use_the_installed_configuration_by_default() {
-    for line in [
-        "server",
-        "init --offline-recipient age1x",
-        "recover-cluster --dry-run",
-        "backup restore F",
-        "restore",
-        "backup hook freeze",
-    ] {
+    for line in ["server", "init --offline-recipient age1x", "restore F", "restore", "backup hook freeze"] {
         let parsed = |flag| format!("{:?}", parse(&format!("{line} {flag}")).unwrap());
         assert_eq!(parsed(""), parsed("--config /etc/strongroom/node.toml"));
     }
@@ -203,18 +193,13 @@ fn bad_arguments_get_a_sentence_with_the_mistake_and_the_remedy() {
         ("status --output xml", "Use table or json."),
         ("status --steps=yes", "--steps takes no further value."),
         ("init --config F --offline-recipient a --offline-identity-out b", "with --offline-identity-out."),
-        ("keyring open --data D", "also needs --identity."),
-        ("keyring open --data D --identity F --key-id b0b1c2d", "Enter the first 8 to 32"),
-        ("keyring open --data D --identity F --machine M --export E", "cannot be used with --export."),
-        ("salvage --data D --apply", "also needs --identity."),
+        ("key show --identity F", "also needs SOURCE."),
+        ("key show D --identity F --key-id b0b1c2d", "Enter the first 8 to 32"),
+        ("key show D --identity F --machine M --export E", "cannot be used with --export."),
+        ("salvage D --apply", "also needs --identity."),
         ("bench escrow --clients 0", "Expected a number from 1 to 4096."),
         ("server --check node.toml", "hint: `strongroom server --help` shows"),
-        (
-            "salvage --data D --identity F --dry-run --apply",
-            "--dry-run cannot be used with --apply. Remove one",
-        ),
-        ("recover-cluster", "also needs --dry-run or --apply."),
-        ("recover-cluster --plan --apply", "cannot be used with"),
+        ("salvage D --identity F --dry-run --apply", "--dry-run cannot be used with --apply. Remove one"),
         ("policy set F --check --replaces 2", "cannot be used with"),
         ("--output json machine user", "A command is missing after `strongroom machine user`."),
     ] {

@@ -147,7 +147,7 @@ fn short(argument: &str) -> &str {
     argument.split(' ').next().unwrap_or(argument).trim_matches(['<', '>', '[', ']', '.'])
 }
 
-/// A missing argument. clap writes a group, of which any one is enough, as `<--dry-run|--apply>`.
+/// A missing argument. clap writes a group, of which any one is enough, as `<--key-id|--machine>`.
 fn alternatives(argument: &str) -> String {
     listed(&argument.split('|').map(|one| short(one).to_owned()).collect::<Vec<_>>(), "or")
 }

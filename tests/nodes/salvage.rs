@@ -22,18 +22,17 @@ use crate::common::*;
 fn salvage(test: &TestCluster, profile: &str, disk: &Path, identity: &Path, more: &[&str]) -> Output {
     let path = |path: &Path| path.to_str().expect("text").to_owned();
     let (disk, identity) = (path(disk), path(identity));
-    let arguments = [&["salvage", "--data", &disk, "--identity", &identity], more].concat();
+    let arguments = [&["salvage", &disk, "--identity", &identity], more].concat();
     test.strongroom(profile, &[1], &arguments)
 }
 
 /// Leaves node 1 to go on alone, without what the others have.
 async fn recover_from_node_1(test: &mut TestCluster) {
-    let cluster = test.client("operator", &[2, 3]).status().await.expect("status").cluster;
     for node in [2, 3] {
         test.cluster.kill(node).await.expect("killed");
     }
     let mut recover = Command::new(program());
-    recover.args(["recover-cluster", "--apply", "--confirm", &cluster, "--config"]);
+    recover.args(["restore", "--yes", "--config"]);
     recover.arg(test.cluster.layout().node(1).expect("a node").config_path());
     let output = run(recover, "");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -33,7 +33,7 @@ const PAUSED: &str = "this node is paused because cluster";
 const ALARM: &str = "Only one of the two clusters may run";
 
 fn restore_on(node: NodeId) -> String {
-    format!("backup restore saved --config node-{node}/node.toml --identity offline-identity.txt")
+    format!("restore saved --config node-{node}/node.toml --identity offline-identity.txt --yes")
 }
 
 /// Restores the backup `saved` on `node`, and returns the id of the new cluster.
@@ -240,7 +240,7 @@ async fn a_recovery_on_a_node_that_was_only_cut_off_leaves_the_majority_alone() 
     test.cluster.wait_settled(&ALL).await.expect("settled");
     network.isolate(3, Cut::Reset);
     test.cluster.kill(3).await.expect("killed");
-    done(&test, &format!("recover-cluster --config node-3/node.toml --apply --confirm {original}"));
+    done(&test, "restore --config node-3/node.toml --yes");
     test.cluster.start(3).await.expect("started");
     assert_ne!(escrow(&test, &[3], 10, 1).await[0].1.cluster, original);
 
@@ -286,7 +286,7 @@ async fn two_quorums_both_serve_and_each_names_the_other() {
     for node in [4, 5] {
         test.cluster.start(node).await.expect("started");
     }
-    crate::recover_cluster::add_at(&test, &[4], &peer_address(&test, 5)).await;
+    crate::restore_in_place::add_at(&test, &[4], &peer_address(&test, 5)).await;
     network.heal();
     for (node, other, cluster) in [(1, 4, kept[0].1.cluster), (4, 1, rehearsal)] {
         let address = peer_address(&test, other);

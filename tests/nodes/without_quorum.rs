@@ -90,7 +90,7 @@ async fn reveals_of_a_restarted_lone_survivor_are_audited_in_the_new_cluster() {
 
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
     let mut recover = Command::new(program());
-    recover.args(["recover-cluster", "--apply", "--confirm", &status.cluster, "--config"]);
+    recover.args(["restore", "--yes", "--config"]);
     recover.arg(test.cluster.layout().node(1).expect("a node").config_path());
     let output = run(recover, "");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

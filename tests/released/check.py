@@ -176,7 +176,7 @@ class Released(Cluster):
             export = os.path.join(self.scratch, f"keys-{node}.jsonl")
             identity = self.path("offline-identity.txt")
             data = self.path(f"node-{node}", "data")
-            _, error = self.run("keyring", "open", "--data", data, "--identity", identity, "--export", export)
+            _, error = self.run("key", "show", data, "--identity", identity, "--export", export)
             secrets = {}
             if not error:
                 with open(export, encoding="utf-8") as lines:
@@ -273,7 +273,7 @@ class Released(Cluster):
         for node in NODES:
             shutil.rmtree(self.path(f"node-{node}", "data"))
         self.scratch = tempfile.mkdtemp(dir=self.scratch)
-        _, error = self.run("backup", "restore", backup, *identity, "--config", self.path("node-1", "node.toml"))
+        _, error = self.run("restore", backup, *identity, "--yes", "--config", self.path("node-1", "node.toml"))
         self.start(*NODES)
         for node, peer in ((2, "127.0.0.1:31911"), (3, "127.0.0.1:31921")):
             error = error or self.ask("operator", "status", nodes=[node])[1]

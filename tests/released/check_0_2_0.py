@@ -241,7 +241,7 @@ def check_running(released: SecondRelease, changed: Iterable[str] = ()) -> None:
 
 
 def keep_to_some_keys(released: SecondRelease) -> None:
-    """Saves time. `keyring open` and `backup verify` open every key, and the decisions still use all of them."""
+    """Saves time. `key show` and `backup verify` open every key, and the decisions still use all of them."""
     keys = enumerate(released.expected["keys"].items())
     released.keys = {key_id: key for number, (key_id, key) in keys if key["package"] or number % 5 == 0}
 
@@ -282,7 +282,7 @@ def check_own_ca(own: Cluster) -> None:
     trust = ["--identity", own.path("offline-identity.txt"), "--fingerprint", expected["fingerprint"]]
     place = ["--dir", own.path("node-1"), "--address", "127.0.0.1", "--base-port", "31900"]
     patience = ["--timeout", str(PATIENCE_SECONDS)]
-    _, error = own.run("setup", "--restore", own.path("cluster.backup"), *trust, *place, *patience)
+    _, error = own.run("restore", own.path("cluster.backup"), "--yes", *trust, *place, *patience)
     check("the backup is restored, with the fingerprint of the first CA", not error, error)
     if not error:
         own.start(1)

@@ -116,7 +116,7 @@ def check_successor(cluster: Cluster, is_interrupted: bool) -> None:
     expected = json.loads(Path(cluster.path("EXPECTED.json")).read_text(encoding="utf-8"))
     if is_interrupted:
         config = ["--config", cluster.path("node-2", "node.toml")]
-        _, error = cluster.run("recover-cluster", "--apply", "--confirm", expected["cluster"], *config)
+        _, error = cluster.run("restore", "--yes", *config)
         check("the recovery is completed", not error, error)
     else:
         cluster.start(1)

@@ -43,7 +43,7 @@ class SecondRelease(Released):
         now, error = self.run("backup", "verify", backup, *ca, *identity)
         wrong = error or difference(self.expected["backup"], now[0])
         check("the backup says what it said then", not wrong, wrong)
-        now, error = self.run("backup", "show", backup, "--machine", "PC-0004", "--reason", "a check", *ca, *identity)
+        now, error = self.run("key", "show", backup, "--machine", "PC-0004", "--reason", "a check", *ca, *identity)
         wrong = error or [
             key_id for key_id, key in self.keys.items() if key["machine"] == "PC-0004" and key["secret"] not in str(now)
         ]
@@ -94,7 +94,7 @@ class SecondRelease(Released):
         self.check_escrow()
 
     def check_restored_node(self):
-        """The data directory that `backup restore` made then. Returns whether its node runs."""
+        """The data directory that a restore made then. Returns whether its node runs."""
         for node in NODES:
             shutil.rmtree(self.path(f"node-{node}", "data"))
         shutil.move(self.path("restored-data"), self.path("node-1", "data"))

@@ -36,7 +36,7 @@ def arguments(command: str, section: str) -> Iterator[Name]:
     """The flags and values in the lists of a section of the command reference."""
     for entry in re.findall(r"(?m)^- `.*(?:\n  .*)*", section):
         entry = " ".join(entry.split())
-        flags = re.findall(r"(?:^- |Older name: )`(--[a-z0-9-]+)", entry)
+        flags = re.findall(r"(?:^- |(?:Older|Other) name: )`(--[a-z0-9-]+)", entry)
         yield from ((command, flag) for flag in flags)
         if values := re.search(r"Values: `(.*?)`\.", entry):
             yield from ((" ".join([command, *flags[:1]]), value) for value in values[1].split("`, `"))

@@ -14,7 +14,7 @@ def correct_keys(m: Making) -> None:
     withdrawn, restored = (m.import_key(machine, "CORP\\wanda") for machine in ("WITHDRAWN", "RESTORED"))
     for key_id in (withdrawn, restored):
         m.must("officer", "key", "withdraw", key_id, "--reason", "mistyped")
-    m.must("officer", "key", "restore", restored)
+    m.must("officer", "key", "accept", restored)
     m.goes_to("the key is withdrawn", withdrawn, not_to=["CORP\\wanda"])
     m.goes_to("the key was withdrawn and restored", restored, "CORP\\wanda")
 

@@ -178,10 +178,10 @@ def interrupt(m: Making, recover: list[str]) -> str | None:
 
 
 def fill_successor(m: Making) -> None:
-    """A copy, `interrupted`, ends in the middle of `recover-cluster`. Here node 1 hands over, and is revoked."""
+    """A copy, `interrupted`, ends in the middle of a restore in place. Here node 1 hands over, and is revoked."""
     lose_the_quorum(m)
     m.save_expected()
-    recover = ["recover-cluster", "--apply", "--confirm", m.expected["cluster"]]
+    recover = ["restore", "--yes"]
     m.expected["successor"] = until("a recovery is killed in time", lambda: interrupt(m, recover))
     m.save_expected()
     shutil.copytree(m.folder, m.path("..", "interrupted"), symlinks=True)

@@ -69,11 +69,11 @@ def lose_and_salvage(m: Making) -> None:
     m.start(*NODES)
     m.escrow("OLD-DISK-2", "--key-id", twice)
     disk = os.path.join(m.scratch, "second-1")
-    m.must("officer", "salvage", "--data", disk, "--identity", m.path("offline-identity.txt"), "--apply")
+    m.must("officer", "salvage", disk, "--identity", m.path("offline-identity.txt"), "--apply")
     m.keep_found("OLD-DISK-2", first)
     for machine in ("OLD-DISK-1", "OLD-DISK-3"):
         m.must("officer", "machine", "user", "add", machine, "CORP\\disk")
-    m.must("officer", "key", "restore", released)
+    m.must("officer", "key", "accept", released)
     m.goes_to("a key that came back is withheld", withheld, not_to=["CORP\\disk"])
     m.goes_to("an officer has released a key that came back", released, "CORP\\disk")
 
@@ -209,7 +209,7 @@ def add_backup_and_restored_node(m: Making) -> None:
     m.must("operator", "backup", "create", backup)
     assert not m.stop(*NODES)
     shutil.rmtree(m.path("node-1", "data"))
-    restored = m.offline("backup", "restore", backup, *identity, "--config", m.path("node-1", "node.toml"))
+    restored = m.offline("restore", backup, *identity, "--yes", "--config", m.path("node-1", "node.toml"))
     m.expected["restored"] = restored["cluster"]
     shutil.move(m.path("node-1", "data"), os.path.join(stored, "restored-data"))
     shutil.rmtree(m.folder)

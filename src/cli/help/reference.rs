@@ -83,8 +83,8 @@ fn entry(argument: &Arg) -> String {
         add("Default", argument.get_default_values().iter().map(|one| one.display().to_string()).collect());
     }
     add("Variable", argument.get_env().iter().map(|name| name.display().to_string()).collect());
-    let aliases = argument.get_all_aliases().unwrap_or_default();
-    add("Older name", aliases.iter().map(|alias| format!("--{alias}")).collect());
+    let aliases = argument.get_visible_aliases().unwrap_or_default();
+    add("Other name", aliases.iter().map(|alias| format!("--{alias}")).collect());
     text
 }
 

@@ -115,21 +115,22 @@ fn the_help_of_restore_offers_a_copy_for_a_restore_test() {
 }
 
 #[test]
-fn the_help_offers_no_older_name_and_no_flag_without_effect() {
-    for path in leaves(&command()) {
-        let text = help(&format!("strongroom {path} --help"));
-        assert!(!text.contains("--plan") && !text.contains("--check"), "{text}");
+fn every_alias_is_visible_and_only_internal_names_are_hidden() {
+    let (mut commands, mut hidden) = (vec![command()], Vec::new());
+    while let Some(command) = commands.pop() {
+        let name = command.get_name();
+        assert!(command.get_all_aliases().eq(command.get_visible_aliases()), "{name}");
+        hidden.extend(command.is_hide_set().then(|| name.to_owned()));
+        for argument in command.get_arguments().filter(|argument| !is_common(argument)) {
+            let id = argument.get_id();
+            assert_eq!(argument.get_all_aliases(), argument.get_visible_aliases(), "{name} {id}");
+            for value in argument.get_possible_values() {
+                assert!(value.get_name_and_aliases().count() == 1 && !value.is_hide_set(), "{name} {id}");
+            }
+            hidden.extend(argument.is_hide_set().then(|| format!("{name} {id}")));
+        }
+        commands.extend(command.get_subcommands().cloned());
     }
-    for (parent, older) in [
-        ("", "recover-cluster"),
-        ("setup", "--restore"),
-        ("backup", "  restore"),
-        ("backup", "  show"),
-        ("key", "  restore"),
-        ("keyring", "  open  "),
-    ] {
-        let text = help(&format!("strongroom {parent} --help"));
-        assert!(!text.contains(older), "{text}");
-    }
-    assert!(!help("strongroom member transfer --help").contains("--any-voter-count"));
+    // Windows also hides the commands that only the system starts, and what only a node's host can use.
+    assert!(cfg!(windows) || hidden == ["server with_parent"], "{hidden:?}");
 }

@@ -36,9 +36,7 @@ pub(in crate::cli) enum BenchCommand {
     /// Measure lookups. Each client asks the node that it is connected to.
     Find(KeysArgs),
     /// Measure how fast keys are revealed. The audit trail records every reveal.
-    ///
-    /// `bench recover` is an older name of this command.
-    #[command(alias = "recover")]
+    #[command(visible_alias = "recover")]
     Reveal(KeysArgs),
 }
 

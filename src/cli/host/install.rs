@@ -18,7 +18,7 @@ pub(in crate::cli) struct InstallCommand {
     #[arg(long, default_value = "/", value_name = "DIR")]
     root: PathBuf,
     /// Show the steps, and change nothing.
-    #[arg(long, alias = "plan")]
+    #[arg(long, visible_alias = "plan")]
     dry_run: bool,
 }
 

@@ -17,7 +17,6 @@ mod key_show;
 mod keyring;
 mod node_config;
 mod person_check;
-mod recover_cluster;
 mod restore;
 mod salvage;
 mod salvage_changes;
@@ -62,7 +61,6 @@ pub(super) enum HostCommand {
     ///
     /// `setup` and `member invite` print the token that this command needs.
     Join(setup::JoinCommand),
-    RecoverCluster(recover_cluster::RecoverClusterCommand),
     Restore(restore::RestoreCommand),
     Salvage(salvage::SalvageCommand),
     Server(server::ServerCommand),
@@ -83,7 +81,6 @@ impl HostCommand {
             Self::Init(init) => Box::pin(init.run(printer)),
             Self::Install(install) => Box::pin(install.run(printer)),
             Self::Join(join) => Box::pin(join.run(global, printer)),
-            Self::RecoverCluster(recover) => Box::pin(recover.run(printer)),
             Self::Restore(restore) => Box::pin(restore.run(global, printer)),
             Self::Salvage(salvage) => Box::pin(salvage.run(global, printer)),
             Self::Server(server) => Box::pin(server.run(printer)),

@@ -33,13 +33,6 @@ const ONLY_KEYS: &str = "warning: until all nodes are upgraded, only keys are re
 const NEEDS_UPGRADE: &str = "until its upgrade is complete, the cluster cannot withhold this key from later \
     users of its computer. Upgrade all nodes, and run this command again. Until then, `strongroom key show` \
     can show the key";
-/// The steps for the nodes that a restore or a recovery has left behind. Their disks may have the only copy of a key.
-pub(super) const START_OLD_NODES: &str =
-    "start old nodes whose disks are intact; stop each when `status` says that it has handed over";
-pub(super) const SALVAGE_OLD_DISKS: &str =
-    "strongroom salvage DIR --identity FILE --apply, for each old disk";
-pub(super) const KEEP_OLD_DISKS: &str =
-    "keep every old disk until `salvage` has succeeded; revoke the nodes that are gone";
 /// Most keys in the table.
 const SHOWN_MAX: usize = 1_000;
 
@@ -52,10 +45,7 @@ const SHOWN_MAX: usize = 1_000;
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SalvageCommand {
     /// The data directory of a stopped node or a copy of it, a backup, or a folder of backups.
-    #[arg(required_unless_present = "data")]
-    source: Option<PathBuf>,
-    #[arg(long, hide = true, conflicts_with = "source")]
-    data: Option<PathBuf>,
+    source: PathBuf,
     /// The file with a private key that can decrypt the source, such as the disaster recovery key. Use - to
     /// type the key or pipe it in.
     #[arg(long, value_name = "FILE")]
@@ -82,9 +72,8 @@ impl SalvageCommand {
             as_node = (!works).then_some(config);
         }
         let client = as_node.clone().map_or_else(|| global.client(), |config| node_client(config, global))?;
-        let (source, identity) =
-            (self.source.or(self.data).unwrap_or_default(), load_identity(&self.identity)?);
-        let copy = OfflineDisk::open_source(&source, identity.clone()).map_err(|error| match error {
+        let identity = load_identity(&self.identity)?;
+        let copy = OfflineDisk::open_source(&self.source, identity.clone()).map_err(|error| match error {
             ServerError::Seal(error) => wrong_identity(error),
             error => error.into(),
         })?;

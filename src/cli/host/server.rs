@@ -32,7 +32,7 @@ pub(in crate::cli) struct ServerCommand {
     node: NodeConfig,
     /// Check the configuration, the files that it refers to and the data directory, and print the effective
     /// settings. This opens no port and changes nothing.
-    #[arg(long, alias = "check")]
+    #[arg(long, visible_alias = "check")]
     dry_run: bool,
     /// Stop when this process is no longer the parent: the nodes of a local cluster must not outlive its
     /// command.

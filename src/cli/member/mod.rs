@@ -93,14 +93,13 @@ pub(super) enum MemberCommand {
         how: AsNode,
     },
     /// Make another node the leader.
-    // A transfer leaves the voters as they are. The flag stays, because it is released.
-    #[command(mut_arg("any_voter_count", |flag| flag.hide(true)))]
     Transfer {
         /// The ID of the new leader. The default is the most up-to-date voting node.
         #[arg(value_name = "ID", value_parser = node_id)]
         to: Option<NodeId>,
-        #[command(flatten)]
-        how: ChangeArgs,
+        /// Show whether the change is possible and what it would do, without making it.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -113,7 +112,7 @@ pub(super) struct NodeArgs {
     how: ChangeArgs,
 }
 
-/// Flags of every change.
+/// Flags of a change that can alter the number of voters.
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
     /// Show whether the change is possible and what it would do, without making it.
@@ -194,7 +193,11 @@ impl MemberCommand {
             Self::Replace { old, new, how } => {
                 ("replace", Change::Replace(ReplaceMember { old, replacement: Some(new) }), how)
             }
-            Self::Transfer { to, how } => ("transfer", Change::Transfer(TransferLeader { to }), how),
+            Self::Transfer { to, dry_run } => (
+                "transfer",
+                Change::Transfer(TransferLeader { to }),
+                ChangeArgs { dry_run, any_voter_count: false },
+            ),
         };
         let ChangeArgs { dry_run, any_voter_count } = how;
         Some((name, MembershipChange { change: Some(change), dry_run, any_voter_count }))

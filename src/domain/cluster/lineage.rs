@@ -91,7 +91,7 @@ impl Lineage {
 }
 
 /// Whether `node` may represent a related cluster. A removed node may not, although it still has its certificate and an
-/// old keyring. A node that `recover-cluster` left behind may, because nobody removed it.
+/// old keyring. A node that a restore in place left behind may, because nobody removed it.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.

@@ -112,8 +112,8 @@ pub enum ServerError {
     #[error(transparent)]
     Seal(#[from] SealError),
     #[error(
-        "an interrupted `strongroom restore` left this node's data of cluster {0} incomplete. Run the same \
-         command again to finish the restore"
+        "an interrupted `strongroom restore` left this node's data of cluster {0} incomplete. Run \
+         `strongroom restore` again to finish it"
     )]
     RecoveryUnfinished(ClusterId),
     /// Storage cannot be used.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
-use serde::Serialize;
 use strongroom_config::Config;
 use strongroom_domain::access::credentials::invitations::NodeKeyRecord;
 use strongroom_domain::cluster::lineage::{Lineage, Origin, Standing};
@@ -34,8 +33,8 @@ const PAGE_MACHINES: usize = 1_024;
 /// Most machines that a plan names.
 const NAMED_MAX: usize = 1_000;
 
-/// What is known before a restore. Scripts rely on the names.
-#[derive(Debug, Default, Serialize)]
+/// What is known before a restore.
+#[derive(Debug, Default)]
 pub struct RestorePlan {
     /// Members of the old cluster that still answer.
     pub survivors: Vec<OldMember>,
@@ -48,7 +47,7 @@ pub struct RestorePlan {
 }
 
 /// A member of the old cluster that still answers.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct OldMember {
     /// Its id.
     pub node: NodeId,

@@ -89,7 +89,7 @@ async fn a_backup_restores_every_key_after_all_disks_are_lost() {
         fs::remove_dir_all(trail::data(&test, node)).expect("the disk is lost");
     }
 
-    operator(&test, "backup restore saved --config node-1/node.toml --identity offline-identity.txt");
+    operator(&test, "restore saved --config node-1/node.toml --identity offline-identity.txt --yes");
     test.cluster.form().await.expect("the other two nodes join");
 
     for node in ALL {

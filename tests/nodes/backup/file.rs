@@ -1,4 +1,4 @@
-//! The commands `backup create`, `backup verify` and `backup show`.
+//! The commands `backup create`, `backup verify` and `key show`.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -35,7 +35,7 @@ async fn a_backup_shows_a_key_only_with_an_audit_record() {
 
     test.cluster.stop_all().await.expect("stopped");
     refused(&test, "backup create saved --replace --timeout 1", 75, "");
-    let show = "backup show saved --identity offline-identity.txt";
+    let show = "key show saved --identity offline-identity.txt";
     refused(&test, &format!("{show} --machine PC-9"), 3, "no such key");
     refused(&test, &format!("{show} --key-id 57420000"), 2, "more than one computer matches");
     refused(&test, &format!("{show} --machine PC-00001 --reason {secret}"), 2, "reason");
@@ -63,7 +63,7 @@ async fn each_verification_depth_finds_its_kind_of_damage() {
     escrow(&test, &[1], 1, 3).await;
     done(&test, "backup create saved");
     for (flags, depth) in
-        [(" --depth 1", "file"), ("", "state"), (" --identity offline-identity.txt", "keys")]
+        [(" --depth file", "file"), ("", "state"), (" --identity offline-identity.txt", "keys")]
     {
         assert_eq!(done(&test, &format!("backup verify saved{flags}"))["verified"], depth);
     }

@@ -19,7 +19,7 @@ use strongroom::proto::StatusResponse;
 
 use crate::common::*;
 
-pub const RESTORE: &str = "backup restore saved --config node-1/node.toml --identity offline-identity.txt";
+pub const RESTORE: &str = "restore saved --config node-1/node.toml --identity offline-identity.txt --yes";
 
 /// A cluster that records its backups.
 pub async fn cluster_of(nodes: u64, config: &str) -> TestCluster {

@@ -34,10 +34,10 @@ async fn a_restore_under_a_new_ca_needs_the_confirmed_fingerprint() {
         fs::write(new.dir.path().join(name), [&heading, &whole[backup.heading().len()..]].concat())
             .expect("written");
     };
-    let restore = |file: &str, more: &str| format!("backup restore {file} --config node-1/node.toml{more}");
+    let restore = |file: &str, more: &str| format!("restore {file} --config node-1/node.toml --yes{more}");
     let confirmed = format!(" --fingerprint {ours}");
 
-    refused(&new, &restore("saved", " --plan"), 1, &format!("{ours} was not confirmed"));
+    refused(&new, &restore("saved", " --dry-run"), 1, &format!("{ours} was not confirmed"));
     let statement = || backup.manifest.statement.clone();
     let forged = Signed::carrying_ca(statement(), &tls_of(&forger)).expect("signed");
     write("forged", forged.clone());
@@ -65,7 +65,7 @@ async fn a_restore_under_a_new_ca_needs_the_confirmed_fingerprint() {
     assert!(run(command(&new, &piped), &saved_on_windows).status.success());
     fs::remove_dir_all(&data).expect("restored");
 
-    for words in ["backup show saved --machine PC-00001", &format!("backup verify saved{confirmed}")] {
+    for words in ["key show saved --machine PC-00001", &format!("backup verify saved{confirmed}")] {
         assert!(run(command(&new, &format!("{words} --identity -")), secret).status.success(), "{words}");
         let slip = run(command(&new, &format!("{words} --identity {secret}")), "");
         assert!(failure(&slip).0 == 2 && !String::from_utf8_lossy(&slip.stderr).contains(secret));

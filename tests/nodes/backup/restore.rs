@@ -43,7 +43,8 @@ async fn a_backup_under_load_restores_every_key_up_to_its_index() {
     let lost_in = strongroom::raft::disk_loss::terms::term_of_the_clock();
     let restored = done(&test, RESTORE);
     assert_ne!(restored["cluster"], backup["cluster"]);
-    assert_eq!(restored["next"][0], "strongroom server --config node-1/node.toml");
+    let start = restored["next"][0].as_str().expect("a step");
+    assert!(start.contains("strongroom server --config ") && start.ends_with("node-1/node.toml"), "{start}");
     test.cluster.form().await.expect("the other two join under their old ids");
     for node in ALL {
         assert_all_held(&test, node, &before).await;
@@ -57,7 +58,7 @@ async fn a_backup_under_load_restores_every_key_up_to_its_index() {
         done(
             &test,
             &format!(
-                "salvage --data disk-{node} --identity offline-identity.txt --apply --profile profiles/officer"
+                "salvage disk-{node} --identity offline-identity.txt --apply --profile profiles/officer"
             ),
         );
     }
@@ -83,27 +84,27 @@ async fn the_last_node_makes_a_marked_backup_and_a_copy_leaves_the_old_cluster_a
     test.cluster.start(2).await.expect("started");
     escrow(&test, &[2, 3], 10, 2).await;
 
-    refused(&test, RESTORE, 5, "is not empty");
+    // Data that is in the way stays until somebody confirms, and is then only moved aside.
+    refused(&test, &RESTORE.replace(" --yes", ""), 2, "not confirmed");
+    assert!(done(&test, &format!("{RESTORE} --dry-run"))["moved_aside"].is_string());
+    assert!(trail::data(&test, 1).join("storage.json").exists());
     fs::remove_dir_all(trail::data(&test, 1)).expect("removed");
     assert_eq!(
-        done(&test, &format!("{RESTORE} --plan"))["objections"],
+        done(&test, &format!("{RESTORE} --dry-run"))["objections"],
         serde_json::json!([]),
         "it would pause"
     );
     let (sealed, copy) =
-        ("backup restore saved --config node-1/node.toml --copy", format!("{RESTORE} --copy"));
-    let plan = done(&test, &format!("{sealed} --plan"));
+        ("restore saved --config node-1/node.toml --copy --yes", format!("{RESTORE} --copy"));
+    let plan = done(&test, &format!("{sealed} --dry-run"));
     assert!(!plan["lost"].to_string().contains("STILL RUNNING"), "a copy leaves the original alone: {plan}");
-    let plan = done(&test, "backup restore saved --config node-1/node.toml --plan");
-    assert!(
-        plan["survivors"][0]["entries_ahead"].as_u64() > Some(0)
-            && plan["lost"].to_string().contains("STILL RUNNING"),
-        "{plan}"
-    );
-    assert_eq!(plan["machines_owing"], serde_json::json!([kept[0].0.machine]));
+    let lost = done(&test, "restore saved --config node-1/node.toml --dry-run")["lost"].to_string();
+    let (_, ahead) = lost.split_once("STILL RUNNING (log entries after the backup: ").expect(&lost);
+    assert!(!ahead.starts_with('0'), "{lost}");
+    assert!(lost.contains(&format!("rotated since the backup: {}.", kept[0].0.machine)), "{lost}");
     refused(&test, sealed, 2, "--identity");
     strongroom::seal::NodeKey::load_or_create(&test.dir.path().join("stranger")).expect("made");
-    refused(&test, &format!("{sealed} --identity stranger --plan"), 2, "identity");
+    refused(&test, &format!("{sealed} --identity stranger --dry-run"), 2, "identity");
     refused(&test, &format!("{RESTORE} --set upgrade.hold_feature_level=10"), 5, "feature level");
     assert!(!trail::data(&test, 1).exists(), "nothing was changed");
 
@@ -153,17 +154,14 @@ async fn an_interrupted_restore_serves_nothing_until_it_is_repeated() {
             refused(&test, "server --config node-1/node.toml", 2, "unfinished restore");
             done(&test, RESTORE);
         }
-        assert_eq!(
-            done(&test, "keyring open --data node-1/data --identity offline-identity.txt")["opened"],
-            3
-        );
+        assert_eq!(done(&test, "key show node-1/data --identity offline-identity.txt")["opened"], 3);
     }
 
     // The node's own identity serves too. Root restores for the user of the service.
     fs::remove_dir_all(&data).and_then(|()| fs::create_dir(&data)).expect("emptied");
     fs::copy(test.dir.path().join("disk-1/node.key"), data.join("node.key")).expect("copied");
     let is_root = chown(&data, Some(4_242), None).is_ok();
-    done(&test, "backup restore saved --config node-1/node.toml");
+    done(&test, "restore saved --config node-1/node.toml --identity node-1/data/node.key --yes");
     for name in ["lock", "log", "node.key", "storage.json"].into_iter().filter(|_| is_root) {
         assert_eq!(data.join(name).metadata().expect("there").uid(), 4_242, "{name}");
     }

@@ -191,5 +191,5 @@ async fn a_backup_with_an_unreadable_key_is_kept_beside_the_verified_one() {
         [0, 1].map(|place| format!("{} --identity offline-identity.txt", files[place].display()));
     done(&test, &format!("backup verify {verified}"));
     refused(&test, &format!("backup verify {flawed}"), 1, &broken);
-    done(&test, &format!("backup show {flawed} --machine PC-00001"));
+    done(&test, &format!("key show {flawed} --machine PC-00001"));
 }

@@ -1,4 +1,4 @@
-//! `keyring open`, `salvage` and `recover-cluster` read whatever is left on a damaged disk.
+//! `key show`, `salvage` and `restore` read whatever is left on a damaged disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -222,20 +222,16 @@ async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
     assert_eq!([1, 100].map(|n| exported[&key(n).to_string()]["state"].clone()), ["active", "disputed"]);
 }
 
-fn recover_cluster(test: &TestCluster, words: &[&str]) -> Output {
+fn restore(test: &TestCluster, words: &[&str]) -> Output {
     let mut command = Command::new(program());
-    command.args(["--output", "json", "recover-cluster", "--config"]);
+    command.args(["--output", "json", "restore", "--config"]);
     command.arg(test.cluster.layout().node(1).expect("a node").config_path()).args(words);
     run(command, "")
 }
 
 fn salvage(test: &TestCluster, disk: &Path) -> Output {
     let identity = test.cluster.layout().offline_identity();
-    test.strongroom(
-        "officer",
-        &[1],
-        &["salvage", "--apply", "--data", text(disk), "--identity", text(&identity)],
-    )
+    test.strongroom("officer", &[1], &["salvage", "--apply", text(disk), "--identity", text(&identity)])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -249,7 +245,7 @@ async fn one_wrong_bit_in_the_log_locks_no_key_and_stops_no_recovery() {
     // The database has the damaged entry, so nothing is lost.
     let before = files(&disk);
     let (output, exported) = export(&test, &disk);
-    let plan = done(&recover_cluster(&test, &["--plan"]));
+    let plan = done(&restore(&test, &["--dry-run"]))["survey"].clone();
     assert_eq!(missing(&exported, &kept, "an old entry"), 0);
     for unread in [done(&output)["unread"].to_string(), plan["unread"].to_string()] {
         assert!(
@@ -258,10 +254,9 @@ async fn one_wrong_bit_in_the_log_locks_no_key_and_stops_no_recovery() {
         );
     }
     assert_eq!(plan["objections"], Value::Array(Vec::new()));
-    refused(&recover_cluster(&test, &["--apply"]), 2, &["Nothing was changed"]);
+    refused(&restore(&test, &[]), 2, &["Nothing was changed"]);
     assert!(files(&disk) == before, "the disk was changed");
-    let apply = ["--apply", "--confirm", plan["cluster"].as_str().expect("an id")];
-    done(&recover_cluster(&test, &apply));
+    done(&restore(&test, &["--yes"]));
     test.cluster.start(1).await.expect("it serves");
     test.cluster.wait_settled(&[1]).await.expect("alone");
     assert_all_held(&test, 1, &kept).await;
@@ -274,8 +269,8 @@ async fn one_wrong_bit_in_the_log_locks_no_key_and_stops_no_recovery() {
     copy(&saved, &disk);
     let words =
         ["are damaged after number", "another surviving node", "--allow-losing-entries-of 1", "salvage"];
-    refused(&recover_cluster(&test, &apply), 5, &words);
-    done(&recover_cluster(&test, &[&apply[..], &["--allow-losing-entries-of", "1"]].concat()));
+    refused(&restore(&test, &["--yes"]), 5, &words);
+    done(&restore(&test, &["--yes", "--allow-losing-entries-of", "1"]));
     assert!(!files(&disk.join("cut-off")).is_empty(), "their keys are kept");
     test.cluster.start(1).await.expect("it serves");
     test.cluster.wait_settled(&[1]).await.expect("alone");
@@ -286,6 +281,6 @@ async fn one_wrong_bit_in_the_log_locks_no_key_and_stops_no_recovery() {
     let request = FindRequest { key_id_prefix: key(100).to_string(), ..FindRequest::default() };
     let auditor = test.client("auditor", &[1]);
     assert_eq!(auditor.find(&request).await.expect("found").keys[0].state, "disputed");
-    done(&test.strongroom("officer", &[1], &["key", "restore", &key(100).to_string()]));
+    done(&test.strongroom("officer", &[1], &["key", "accept", &key(100).to_string()]));
     assert_eq!(auditor.find(&request).await.expect("found").keys[0].state, "active");
 }

@@ -16,12 +16,12 @@ use crate::common::*;
 /// Exported keys, by their ids.
 type Exported = BTreeMap<String, Value>;
 
-/// Runs `keyring open --export` on `disk`.
+/// Runs `key show --export` on `disk`.
 fn export(test: &TestCluster, disk: &Path) -> (Output, Exported) {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("keys");
     let mut command = Command::new(program());
-    command.args(["--output", "json", "keyring", "open", "--data"]).arg(disk).arg("--export").arg(&file);
+    command.args(["--output", "json", "key", "show"]).arg(disk).arg("--export").arg(&file);
     command.arg("--identity").arg(test.cluster.layout().offline_identity());
     let output = run(command, "");
     let mut keys = Exported::new();

@@ -56,8 +56,7 @@ fn cut_off_onto(test: &TestCluster, disk: &Path) {
 fn salvage(test: &TestCluster, disk: &Path) -> (Option<i32>, Value) {
     let identity = test.cluster.layout().offline_identity();
     let [disk, identity] = [disk, &identity].map(|path| path.to_str().expect("text"));
-    let output =
-        test.strongroom("officer", &[1], &["salvage", "--apply", "--data", disk, "--identity", identity]);
+    let output = test.strongroom("officer", &[1], &["salvage", "--apply", disk, "--identity", identity]);
     let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     (output.status.code(), report["lacking"][0].clone())
 }

@@ -76,10 +76,12 @@ async fn an_identity_comes_from_either_file_or_from_a_command() {
     let backup = done(&test, FREEZE)["file"].as_str().map(|file| fs::read(file).expect("read"));
     fs::write(test.dir.path().join("saved"), backup.expect("a backup")).expect("written");
     test.cluster.stop(1).await.expect("stopped");
-    done(&test, "recover-cluster --plan --config node-1/node.toml");
+    // The only voter is a quorum, so only the offline identity allows it a restore.
+    let restore = "--config node-1/node.toml --identity offline-identity.txt";
+    assert_eq!(done(&test, &format!("restore {restore} --dry-run"))["survey"]["most"], 1);
 
     fs::remove_dir_all(&data).expect("lost");
-    assert_ne!(done(&test, "backup restore saved --config node-1/node.toml")["cluster"], Value::Null);
+    assert_ne!(done(&test, &format!("restore saved {restore} --yes"))["cluster"], Value::Null);
     assert_reveals(&mut test).await;
     assert!(!new.exists() && !old.exists());
     assert!(!test.log(1).contains("AGE-SECRET-KEY"));

@@ -76,7 +76,7 @@ async fn an_identity_sealed_to_a_tpm_opens_only_with_that_tpm() {
     configure(&test, &block(r#"["systemd-creds""#, dir));
     let made = shell(&format!("{seal}\"$0\" {INIT}"));
     assert!(made.status.success() && !dir.join("credential.secret").exists(), "{made:?}");
-    done(&test, "keyring open --data node-1/data --identity identity.key");
+    done(&test, "key show node-1/data --identity identity.key");
 
     fs::remove_dir_all(dir.join("tpm")).and_then(|()| fs::create_dir(dir.join("tpm"))).expect("another TPM");
     let elsewhere = shell(&format!("\"$0\" {SERVER} --dry-run"));
@@ -128,5 +128,5 @@ async fn an_identity_comes_from_a_key_service_and_a_refusal_changes_nothing() {
     done(&test, INIT);
     strongroom::private_file::write(&dir.join("plain"), identity.to_text().expose(), 0o600, false)
         .expect("written");
-    done(&test, "keyring open --data node-1/data --identity plain");
+    done(&test, "key show node-1/data --identity plain");
 }

@@ -72,10 +72,10 @@ async fn the_loss_of_one_node_s_identity_costs_that_node_and_nothing_else() {
     assert_all_readable(&test, 4, &later).await;
 }
 
-/// `strongroom keyring open` on the disk of `node`: no endpoints, no profile.
+/// `strongroom key show` on the disk of `node`: no endpoints, no profile.
 fn open(test: &TestCluster, node: NodeId, identity: &Path, more: &[&str]) -> Output {
     let mut command = Command::new(program());
-    command.args(["--output", "json", "keyring", "open", "--data"]).arg(data(test, node));
+    command.args(["--output", "json", "key", "show"]).arg(data(test, node));
     command.arg("--identity").arg(identity).args(more);
     run(command, "")
 }

@@ -256,23 +256,22 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
     site.until_resealed().await;
     assert_eq!(site.opens(both), [true, true], "after a rotation");
 
-    let cluster = site.until(|_| true).await.cluster;
     site.test.cluster.kill(2).await.expect("killed");
     site.test.cluster.kill(1).await.expect("killed");
     let (data, survivor) = (trail::data(&site.test, 1), tempfile::tempdir().expect("made"));
     copy_dir(&data, &survivor.path().join("data"));
-    let recover = format!("recover-cluster --apply --confirm {cluster} --config node-1/node.toml");
-    done(&site.run("operator", &recover));
+    let recover = "restore --config node-1/node.toml --yes";
+    done(&site.run("operator", recover));
     for identity in both {
-        let open = run(site.command("operator", "keyring open --data node-1/data --identity -"), identity);
-        assert_eq!(done(&open)["opened"], 2, "after recover-cluster");
+        let open = run(site.command("operator", "key show node-1/data --identity -"), identity);
+        assert_eq!(done(&open)["opened"], 2, "after a restore in place");
     }
 
     fs::remove_dir_all(&data)
         .and_then(|()| fs::rename(survivor.path().join("data"), &data))
         .expect("put back");
     site.plugin(None);
-    let recovered = site.run("operator", &recover);
+    let recovered = site.run("operator", recover);
     let said = String::from_utf8_lossy(&recovered.stderr);
     assert!(
         recovered.status.success()
@@ -282,7 +281,7 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
 
     fs::remove_dir_all(&data).expect("removed");
     let restored =
-        run(site.command("operator", "backup restore saved --config node-1/node.toml --identity -"), &paper);
+        run(site.command("operator", "restore saved --config node-1/node.toml --identity - --yes"), &paper);
     assert!(
         restored.status.success() && String::from_utf8_lossy(&restored.stderr).contains("age-plugin-toy")
     );

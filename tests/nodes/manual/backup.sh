@@ -13,14 +13,14 @@ strongroom backup hook thaw --config node-1/node.toml
 strongroom backup drill --profile profiles/ops
 
 # One machine's keys without a node. The reveal is recorded beside the backup.
-strongroom backup show acme.backup --machine PC-0001 --identity offline-identity.txt --reason "locked out"
+strongroom key show acme.backup --machine PC-0001 --identity offline-identity.txt --reason "locked out"
 cat acme.backup.shown
 
-# A restore needs an empty data directory. The old one may have later keys, so `salvage` reads it afterwards.
+# The old data directory may have later keys, so `salvage` reads it afterwards.
 kill "$(cat node-1/pid)" && wait "$(cat node-1/pid)"
 mv node-1/data old-disk
-strongroom backup restore acme.backup --config node-1/node.toml --dry-run
-strongroom backup restore acme.backup --config node-1/node.toml --identity - < offline-identity.txt
+strongroom restore acme.backup --config node-1/node.toml --dry-run
+strongroom restore acme.backup --config node-1/node.toml --identity - --yes < offline-identity.txt
 start 1
 strongroom health --admin 127.0.0.1:7422 --wait 60
-strongroom salvage --data old-disk --identity offline-identity.txt --profile profiles/officer --apply
+strongroom salvage old-disk --identity offline-identity.txt --profile profiles/officer --apply

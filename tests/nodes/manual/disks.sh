@@ -3,9 +3,9 @@
 # It needs node 1, disk-2 and disk-4 of recovery.sh, and leaves node 1 running.
 
 # A disk is wiped only after the cluster has all of its keys. A failure of `salvage` ends the test.
-strongroom salvage --data disk-2 --identity offline-identity.txt --profile profiles/officer --dry-run
+strongroom salvage disk-2 --identity offline-identity.txt --profile profiles/officer --dry-run
 for n in 2 4; do
-    strongroom salvage --data "disk-$n" --identity offline-identity.txt --profile profiles/officer --apply
+    strongroom salvage "disk-$n" --identity offline-identity.txt --profile profiles/officer --apply
     rm -r "disk-$n"
 done
 
@@ -13,9 +13,9 @@ done
 mkdir attic
 kill "$(cat node-1/pid)" && wait "$(cat node-1/pid)"
 cp -R node-1/data attic/data
-strongroom keyring open --data attic/data --identity offline-identity.txt
-strongroom keyring open --data attic/data --identity offline-identity.txt --machine PC-0001
-strongroom keyring open --data attic/data --identity offline-identity.txt --export attic/keys.jsonl
+strongroom key show attic/data --identity offline-identity.txt
+strongroom key show attic/data --identity offline-identity.txt --machine PC-0001
+strongroom key show attic/data --identity offline-identity.txt --export attic/keys.jsonl
 rm -r attic
 
 start 1

@@ -6,12 +6,11 @@
 for n in 2 4; do kill -9 "$(cat "node-$n/pid")"; done
 for n in 2 4; do wait "$(cat "node-$n/pid")" || mv "node-$n/data" "disk-$n"; done
 
-# The dry run works both while the survivor runs and after it has stopped. It names the cluster that --confirm ends.
-strongroom recover-cluster --dry-run --config node-1/node.toml
+# The dry run shows the survivors both while the node runs and after it has stopped. A running node is an objection.
+strongroom restore --dry-run --config node-1/node.toml || [ $? = 5 ]
 kill "$(cat node-1/pid)" && wait "$(cat node-1/pid)"
-cluster=$(strongroom recover-cluster --dry-run --config node-1/node.toml --output json |
-    grep -m 1 -o '"cluster": "[^"]*"' | cut -d'"' -f4)
-strongroom recover-cluster --apply --config node-1/node.toml --confirm "$cluster"
+strongroom restore --dry-run --config node-1/node.toml
+strongroom restore --config node-1/node.toml --yes
 
 # The new cluster has the key of cluster.sh.
 start 1

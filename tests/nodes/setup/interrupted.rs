@@ -46,7 +46,7 @@ fn a_setup_that_is_killed_at_any_step_is_finished() {
         let host = Host::new();
         let was_killed = is_killed(host.setup(), nth);
         assert!(!text(&done(host.setup())["join_token"]).is_empty());
-        done(host.command("keyring open --data node/data --identity offline"));
+        done(host.command("key show node/data --identity offline"));
         if !was_killed {
             return;
         }

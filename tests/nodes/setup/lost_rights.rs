@@ -38,9 +38,11 @@ impl Restored {
         old.kill();
         fs::copy(old.at("offline"), new.at("offline")).unwrap();
         let fingerprint = text(&setup["ca_fingerprint"]);
-        done(new.install(&format!(
-            "setup --restore backups/early --identity offline --fingerprint {fingerprint}"
-        )));
+        done(
+            new.install(&format!(
+                "restore --yes backups/early --identity offline --fingerprint {fingerprint}"
+            )),
+        );
         new.start();
         new.wait_for_voters(1);
         let restored = Self { old, new, hanna, keys: [first, second] };

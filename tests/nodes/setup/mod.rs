@@ -72,7 +72,7 @@ fn a_repeated_setup_keeps_the_cluster_and_prints_a_new_token() {
         5,
         "already set up with a different address",
     );
-    done(host.command("keyring open --data node/data --identity offline"));
+    done(host.command("key show node/data --identity offline"));
     host.start();
     host.wait_for_voters(1);
     assert_eq!(host.reveal(&host.help_desk("hanna"), &key), "correct horse");

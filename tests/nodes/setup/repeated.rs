@@ -136,7 +136,7 @@ fn a_restore_makes_an_administrator_although_the_old_profile_is_revoked() {
     fs::remove_file(host.at("node/node.toml")).unwrap();
     let fingerprint = text(&setup["ca_fingerprint"]);
     let restored =
-        done(host.install(&format!("setup --restore backup --identity offline --fingerprint {fingerprint}")));
+        done(host.install(&format!("restore --yes backup --identity offline --fingerprint {fingerprint}")));
     assert!(restored["admin"] == "admin" && restored["join_token"] != "", "{restored}");
 }
 

@@ -1,4 +1,4 @@
-//! `setup --restore`: all hosts are lost, and the safe has the offline identity and the first fingerprint.
+//! `restore` on a bare host: all hosts are lost, and the safe has the offline identity and the first fingerprint.
 
 use std::fs;
 
@@ -18,18 +18,18 @@ fn a_bare_host_restores_the_cluster_and_others_join_it() {
     let fingerprint = text(&setup["ca_fingerprint"]);
     done(new.command(&format!("backup verify backup --identity offline --fingerprint {fingerprint}")));
 
-    let restore = |flags: &str| new.install(&format!("setup --restore backup --identity offline {flags}"));
+    let restore = |flags: &str| new.install(&format!("restore --yes backup --identity offline {flags}"));
     let trusted = format!("--fingerprint {fingerprint}");
     new.refuses(restore(""), 1, "not confirmed");
     new.refuses(restore(&format!("--fingerprint {}", "0".repeat(64))), 1, "differs from --fingerprint");
-    new.refuses(restore(&format!("{trusted} --cluster other")), 5, "acme");
     old.kill();
     assert!(is_killed(restore(&trusted), 12), "in the middle of the data");
     let restored = done(restore(&trusted));
     assert_eq!(restored["node"], 3, "no id of the backup");
     assert_eq!(restored["ca_fingerprint"], setup["ca_fingerprint"], "the safe stays right");
     assert_ne!(restored["cluster"], setup["cluster"]);
-    new.refuses(restore(&trusted), 5, "already node 3");
+    // The host is a node now, and keeps its data unless somebody confirms another restore.
+    new.refuses(new.install(&format!("restore backup --identity offline {trusted}")), 2, "not confirmed");
 
     new.start();
     new.wait_for_voters(1);

@@ -56,7 +56,7 @@ impl Site {
     pub fn restore_on(&self, host: &Host, backup: &str, identity: &str) -> Command {
         let (backup, identity) = (self.host.at(backup), self.host.at(identity));
         let (backup, identity, fingerprint) = (backup.display(), identity.display(), &self.fingerprint);
-        host.install(&format!("setup --restore {backup} --identity {identity} --fingerprint {fingerprint}"))
+        host.install(&format!("restore --yes {backup} --identity {identity} --fingerprint {fingerprint}"))
     }
 
     /// Makes a backup in a folder of its own, and returns its path.
@@ -239,13 +239,12 @@ fn a_client_that_has_called_a_drill_keeps_the_original_and_the_other_way_round()
     // A rehearsal on a copy of the disk, without the offline identity.
     site.host.start();
     site.is_trusted(&site.host);
-    let cluster = text(&site.run("status")["cluster"]);
     let mut second = site.host.admit("");
     site.host.wait_for_voters(2);
     second.kill();
     site.host.kill();
     sh(&site.host, "cp -a node/data original");
-    done(site.host.command(&format!("recover-cluster --apply --confirm {cluster} --config node/node.toml")));
+    done(site.host.command("restore --config node/node.toml --yes"));
     site.host.start();
     site.is_trusted(&site.host);
     site.host.kill();

@@ -37,9 +37,11 @@ pub(in crate::cli) struct HookCommand {
 enum HookStep {
     /// The snapshot is about to be taken.
     Freeze,
-    /// The snapshot has been taken, or has failed (freezeFail).
-    #[value(alias = "freezeFail")]
+    /// The snapshot has been taken.
     Thaw,
+    /// The snapshot has failed. VMware Tools send this instead of thaw, and it has the same effect.
+    #[value(name = "freezeFail")]
+    FreezeFail,
 }
 
 impl HookCommand {
@@ -67,7 +69,7 @@ impl HookCommand {
             let report = json!({ "running": false, "advice": advice });
             return printer.result(&report, || format!("no node is running on this host{advised}"));
         };
-        if self.step == HookStep::Thaw {
+        if self.step != HookStep::Freeze {
             client.thaw().await?;
             return printer.result(&json!({ "running": true }), || "thawed".to_owned());
         }

@@ -4,7 +4,6 @@ mod create;
 mod drill;
 mod expected_ca;
 mod hook;
-mod restore;
 mod verify;
 
 use clap::Subcommand;
@@ -18,9 +17,7 @@ use strongroom_node::seal::{Keyring, OfflineIdentity};
 use strongroom_protocol::signed::{Manifest, Signed};
 
 pub(super) use self::expected_ca::ExpectedCa;
-pub(super) use self::restore::{RestoreReport, warn_of_plugins};
 use super::identity::{load_identity, wrong_identity};
-use super::key_show::ShowBackupCommand;
 use crate::cli::output::{age, minute_of};
 use crate::cli::{Failure, Global, Printer};
 
@@ -28,8 +25,6 @@ use crate::cli::{Failure, Global, Printer};
 pub(in crate::cli) enum BackupCommand {
     Create(create::CreateBackupCommand),
     Verify(verify::VerifyBackupCommand),
-    Show(ShowBackupCommand),
-    Restore(restore::RestoreCommand),
     /// Run a restore test with a node's newest backup.
     ///
     /// The first reachable node that has a backup restores it into a temporary directory, decrypts a sample
@@ -43,8 +38,6 @@ impl BackupCommand {
         match self {
             Self::Create(create) => create.run(global, printer).await,
             Self::Verify(verify) => verify.run(global, printer),
-            Self::Show(show) => show.run(global, printer),
-            Self::Restore(restore) => Box::pin(restore.run(global, printer)).await,
             Self::Drill => drill::run(global, printer).await,
             Self::Hook(hook) => hook.run(global, printer).await,
         }
@@ -53,14 +46,14 @@ impl BackupCommand {
 
 /// A backup for output. Scripts rely on the names.
 #[derive(Serialize)]
-struct BackupReport {
+pub(super) struct BackupReport {
     cluster: ClusterId,
     cluster_name: ClusterName,
     node: Option<NodeId>,
     at: String,
     age_ms: u64,
     quorum: bool,
-    index: u64,
+    pub(super) index: u64,
     digest: String,
     state_bytes: u64,
     /// `None` if the backup does not carry its CA.
@@ -96,7 +89,7 @@ impl BackupReport {
         }
     }
 
-    fn of(contents: &BackupContents) -> Self {
+    pub(super) fn of(contents: &BackupContents) -> Self {
         let [keys, machines, compliance_reports, audit_records] =
             [Table::Key, Table::Machine, Table::Compliance, Table::Audit]
                 .map(|table| contents.rows.count(table));
@@ -106,7 +99,7 @@ impl BackupReport {
         Self { counts, ..Self::of_manifest(&contents.backup.manifest) }
     }
 
-    fn facts(&self) -> Vec<(&'static str, String)> {
+    pub(super) fn facts(&self) -> Vec<(&'static str, String)> {
         let quorum = if self.quorum {
             ""
         } else {

@@ -24,7 +24,7 @@ pub(in crate::cli) struct VerifyBackupCommand {
     #[arg(long, value_enum)]
     depth: Option<VerifyDepth>,
     /// The file with the disaster recovery key (offline identity). Use - to type the key or pipe it in.
-    #[arg(long, value_name = "FILE", required_if_eq_any = [("depth", "keys"), ("depth", "3")])]
+    #[arg(long, value_name = "FILE", required_if_eq("depth", "keys"))]
     identity: Option<PathBuf>,
     #[command(flatten)]
     expected_ca: ExpectedCa,
@@ -34,13 +34,10 @@ pub(in crate::cli) struct VerifyBackupCommand {
 #[serde(rename_all = "kebab-case")]
 enum VerifyDepth {
     /// Check that the file is complete and signed.
-    #[value(alias = "1")]
     File,
     /// Also check the checksum of the data, and the hash chain of the audit trail.
-    #[value(alias = "2")]
     State,
     /// Also check that every key can be decrypted.
-    #[value(alias = "3")]
     Keys,
 }
 

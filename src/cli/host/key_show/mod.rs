@@ -1,7 +1,6 @@
 //! `strongroom key show`: keys out of a backup or a disk, on record in a file beside it.
 
 mod keys;
-mod older;
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -19,7 +18,6 @@ use strongroom_node::raft::now;
 use strongroom_node::seal::OfflineIdentity;
 
 use self::keys::{Export, Keys, show_keys};
-pub(super) use self::older::{OpenCommand, ShowBackupCommand};
 use super::identity::load_identity;
 use super::source::Source;
 use crate::cli::output::wrapped;
@@ -84,25 +82,16 @@ struct RecordFlags {
 impl HostKeyCommand {
     pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let Self::Show(show) = self;
-        let source = Source::find(&show.source, &|path| show.open(path, global), printer)?;
-        let beside = beside(source.path());
-        let here = beside.file_name().map(PathBuf::from);
-        show.show(&source, &[beside].into_iter().chain(here).collect::<Vec<_>>(), global, printer)
+        show.run(global, printer)
     }
 }
 
 impl ShowCommand {
-    /// The record goes to --record, or else to the first of the `places` that takes it.
-    fn show(
-        &self,
-        source: &Source,
-        places: &[PathBuf],
-        global: &Global,
-        printer: Printer,
-    ) -> Result<(), Failure> {
+    fn run(&self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let source = Source::find(&self.source, &|path| self.open(path, global), printer)?;
         check_is_none("reason", self.record.reason.as_deref().unwrap_or_default())?;
         let load = || load_identity(&self.wanted.identity);
-        let (keys, identity) = match source {
+        let (keys, identity) = match &source {
             Source::Backup(path) => {
                 let (backup, identity) = (self.open(path, global)?, load()?);
                 (Keys::of_backup(backup, &identity)?, identity)
@@ -119,7 +108,7 @@ impl ShowCommand {
                 (Keys::of_disk(path, &identity, printer)?, identity)
             }
         };
-        let record = |shown| self.record.write(places, &keys, &identity, shown, printer);
+        let record = |shown| self.record.write(source.path(), &keys, &identity, shown, printer);
         let Some(query) = self.wanted.query() else {
             let export = self.export.as_deref().map(Export::create).transpose()?;
             if export.is_some() {
@@ -157,9 +146,10 @@ impl Wanted {
 }
 
 impl RecordFlags {
+    /// The record goes to --record, or else beside the `source`, or else to the current directory.
     fn write(
         &self,
-        places: &[PathBuf],
+        source: &Path,
         keys: &Keys,
         identity: &OfflineIdentity,
         shown: Value,
@@ -176,8 +166,11 @@ impl RecordFlags {
             "index": keys.position().index,
             "keys": shown,
         });
+        let beside = beside(source);
+        let here = beside.file_name().map(PathBuf::from);
+        let places: Vec<_> = [beside].into_iter().chain(here).collect();
         let mut faults = Vec::new();
-        for place in self.record.as_ref().map_or(places, std::slice::from_ref) {
+        for place in self.record.as_ref().map_or(&places[..], std::slice::from_ref) {
             match append(place, &format!("{record}\n")) {
                 Ok(()) => {
                     printer.note(&format!(

@@ -5,12 +5,10 @@ mod reseal_identity;
 
 use clap::Subcommand;
 
-use super::key_show::OpenCommand;
 use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum HostKeyringCommand {
-    Open(OpenCommand),
     /// Add, remove or list offline recipients. These are the public halves of the disaster recovery keys,
     /// which decrypt backups and the disks of nodes.
     #[command(subcommand)]
@@ -21,7 +19,6 @@ pub(in crate::cli) enum HostKeyringCommand {
 impl HostKeyringCommand {
     pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         match self {
-            Self::Open(open) => open.run(printer),
             Self::Recipient(recipient) => recipient.run(global, printer).await,
             Self::ResealIdentity(reseal) => reseal.run(printer),
         }

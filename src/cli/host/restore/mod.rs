@@ -7,12 +7,15 @@
 //! | a backup, or another disk | has a configuration | the old data moves aside; a new cluster | `configured` |
 //! | the same | has none | a new node, as `setup` makes it; a new cluster | `setup::restore` |
 //!
-//! `state` reads a backup or a disk for the last two. `outcome` starts the node, and prints the result.
+//! `state` reads a backup or a disk for the last two, and `losses` says what that lacks. `survey` says the same of a
+//! restore in place. `outcome` starts the node, and prints the result.
 
 mod configured;
+mod losses;
 mod outcome;
 mod own_data;
 mod state;
+mod survey;
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -26,11 +29,11 @@ use strongroom_store::staging::Staging;
 
 use self::configured::Configured;
 pub(super) use self::outcome::{Access, Outcome};
+use self::own_data::Risks;
 pub(super) use self::state::State;
 use super::backup::ExpectedCa;
 use super::identity::load_identity;
 use super::node_config::{INSTALLED_CONFIG, NodeConfig};
-use super::recover_cluster::Risks;
 use super::setup::{self, DATA_DIR, HostFlags};
 use super::terminal::Terminal;
 use crate::cli::{Exit, Failure, Global, Printer};
@@ -80,20 +83,19 @@ pub(in crate::cli) struct RestoreCommand {
     admin: Option<String>,
 }
 
-/// What the operator has asked for, by `restore` or by `setup --restore`.
+/// What the operator has asked for.
 pub(super) struct Order<'a> {
-    pub(super) identity: Safe<'a>,
-    pub(super) expected_ca: &'a ExpectedCa,
+    identity: Safe<'a>,
+    expected_ca: &'a ExpectedCa,
     pub(super) is_copy: bool,
     pub(super) is_dry_run: bool,
-    pub(super) is_confirmed: bool,
-    pub(super) may_move_aside: bool,
+    is_confirmed: bool,
     pub(super) global: &'a Global,
     pub(super) printer: Printer,
 }
 
 /// The offline identity. It is asked for when it is first needed, and is never written anywhere.
-pub(super) struct Safe<'a> {
+struct Safe<'a> {
     path: Option<&'a Path>,
     loaded: OnceCell<OfflineIdentity>,
 }
@@ -107,7 +109,6 @@ impl RestoreCommand {
             is_copy: copy,
             is_dry_run: dry_run,
             is_confirmed: yes,
-            may_move_aside: true,
             global,
             printer,
         };
@@ -172,7 +173,7 @@ impl Order<'_> {
 }
 
 impl<'a> Safe<'a> {
-    pub(super) fn new(path: Option<&'a Path>) -> Self {
+    fn new(path: Option<&'a Path>) -> Self {
         Self { path, loaded: OnceCell::new() }
     }
 

@@ -1,18 +1,44 @@
 //! A restore from the data of this host's node.
 
-use strongroom_node::raft::recovery::Objection;
+use clap::Args;
+use strongroom_config::Config;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_node::raft::recovery::{Allowed, Objection};
 use strongroom_node::seal::NodeKey;
+use strongroom_node::server::ServerError;
 use strongroom_node::server::identity::{self, StoredKeyring};
 use strongroom_node::server::recover::{self, RecoverError, RecoveryOrder};
+use strongroom_store::StoreError;
 
 use super::configured::Configured;
+use super::survey::PlanReport;
 use super::{Order, Outcome};
 use crate::cli::host::handover::Handover;
 use crate::cli::host::identity::wrong_identity;
-use crate::cli::host::recover_cluster::{PlanReport, Risks, failure_of, load_to_recover};
+use crate::cli::host::node_config::NodeConfig;
 use crate::cli::host::setup::systemd;
 use crate::cli::host::unseal::{uses_tpm, why_sealed};
-use crate::cli::{Exit, Failure};
+use crate::cli::{Exit, Failure, Printer};
+
+/// The risks that the operator accepts in a restore from the node's own data.
+#[derive(Debug, Args)]
+pub(super) struct Risks {
+    /// Use this node's data although the survivor NODE has more of the log: its additional entries are lost.
+    /// May be repeated. With the ID of this node: proceed although its log is damaged, and lose the entries
+    /// behind the damage.
+    #[arg(long, value_name = "NODE")]
+    allow_losing_entries_of: Vec<NodeId>,
+    /// Use this node's data although it is a learner: only if no voter survives.
+    #[arg(long)]
+    from_learner: bool,
+}
+
+impl Risks {
+    fn allowed(&self) -> Allowed {
+        let losing_entries_of = self.allow_losing_entries_of.iter().copied().collect();
+        Allowed { losing_entries_of, from_learner: self.from_learner }
+    }
+}
 
 /// `None` if the node lacks its identity and cannot get another, so that its data must be read like another disk.
 pub(super) async fn restore(
@@ -127,7 +153,7 @@ async fn in_place(node: &Configured, risks: &Risks, order: &Order<'_>) -> Result
     let recovery = RecoveryOrder { allowed, confirmed: report.cluster };
     let (config, handover) =
         load_to_recover(&node.file, order.printer).inspect_err(|_| node.start_again())?;
-    let recovered = recover::recover_with(&config, &recovery, offline).await.map_err(|error| match error {
+    let recovered = recover::recover(&config, &recovery, offline).await.map_err(|error| match error {
         RecoverError::Server(error) => failure_of(error),
         error => Failure::new(Exit::Conflict, error.to_string()),
     });
@@ -135,10 +161,36 @@ async fn in_place(node: &Configured, risks: &Risks, order: &Order<'_>) -> Result
         // The service needs its files now. Otherwise this process runs the node first.
         drop(handover);
     }
-    let (recovered, remarks) = recovered.inspect_err(|_| node.start_again())?;
-    remarks.warnings.iter().for_each(|warning| order.printer.note(&format!("warning: {warning}")));
+    let recovered = recovered.inspect_err(|_| node.start_again())?;
+    recovered.warnings.iter().for_each(|warning| order.printer.note(&format!("warning: {warning}")));
     (outcome.cluster, outcome.who_can_reveal) =
-        (Some(recovered.cluster.to_string()), Some(remarks.revealers));
+        (Some(recovered.cluster.to_string()), Some(recovered.revealers));
     Box::pin(outcome.start_and_invite(&config, order.global)).await?;
     Ok(outcome)
+}
+
+/// Loads the configuration of a node whose data is about to be opened, and may be damaged.
+fn load_to_recover(node: &NodeConfig, printer: Printer) -> Result<(Config, Option<Handover>), Failure> {
+    match node.load_unchecked() {
+        // The checks of a start would refuse this directory.
+        Ok(config) if recover::lacks_identity(&config) => {
+            let handover = Handover::prepare(&config.data_dir, printer);
+            Ok((config, handover))
+        }
+        _ => node.load_to_write(printer),
+    }
+}
+
+fn failure_of(error: ServerError) -> Failure {
+    match error {
+        ServerError::Store(StoreError::Locked(_)) => {
+            Failure::from(error).with_hint("stop the node on this host first")
+        }
+        ServerError::Store(StoreError::Log(_) | StoreError::Unrecoverable { .. }) => Failure::from(error)
+            .with_hint(
+                "run the recovery on another surviving node, or restore a backup. Keep this disk, because \
+                 `strongroom salvage` and `strongroom key show` can still read keys from it",
+            ),
+        error => error.into(),
+    }
 }

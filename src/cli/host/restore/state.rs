@@ -7,17 +7,18 @@ use strongroom_config::{Config, IdentityFile};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::Revealers;
 use strongroom_node::backup::{Backup, BackupContents, BackupError, DiskState};
-use strongroom_node::seal::Keyring;
+use strongroom_node::seal::{Keyring, missing_plugins};
 use strongroom_node::server::restore;
 use strongroom_protocol::tls::fingerprint;
 use strongroom_store::aside;
 use tempfile::TempDir;
 
+use super::losses::RestoreReport;
 use super::{Order, Outcome};
-use crate::cli::host::backup::{RestoreReport, open_keyring, warn_of_plugins};
+use crate::cli::host::backup::open_keyring;
 use crate::cli::host::source::Source;
 use crate::cli::output::facts;
-use crate::cli::{Exit, Failure};
+use crate::cli::{Exit, Failure, Printer};
 
 pub(in crate::cli::host) struct State {
     pub(in crate::cli::host) contents: BackupContents,
@@ -29,11 +30,7 @@ pub(in crate::cli::host) struct State {
 
 impl State {
     /// Reads and checks the source. A backup must be signed under the CA of the order or of the `node`.
-    pub(in crate::cli::host) fn open(
-        source: &Path,
-        node: Option<&Config>,
-        order: &Order<'_>,
-    ) -> Result<Self, Failure> {
+    pub(super) fn open(source: &Path, node: Option<&Config>, order: &Order<'_>) -> Result<Self, Failure> {
         let Order { expected_ca, global, printer, .. } = *order;
         let open = |path: &Path| {
             if expected_ca.is_given() {
@@ -105,7 +102,7 @@ impl State {
             );
         }
         outcome.objections.clone_from(&plan.objections);
-        let report = RestoreReport::new(config, &self.contents, plan, order.is_copy);
+        let report = RestoreReport::new(config, &self.contents, &plan, order.is_copy);
         let mut pairs = report.facts();
         if self.scratch.is_some() {
             pairs.retain(|(name, _)| *name != "made");
@@ -164,6 +161,27 @@ impl State {
             ));
         }
         Ok(Some(self.keyring.get_or_init(|| keyring)))
+    }
+}
+
+/// Warns of offline recipients that this node cannot seal to.
+fn warn_of_plugins(contents: &BackupContents, keyring: Option<&Keyring>, printer: Printer) {
+    let missing = missing_plugins(&contents.recipients);
+    for plugin in &missing {
+        let effect = "the offline identity that needs this plugin cannot decrypt new backups, and no node \
+            can be added";
+        printer.note(&format!("warning: install {plugin} on this node's PATH. Until then, {effect}"));
+    }
+    if let Some(keyring) = keyring
+        && missing.is_empty()
+        && let Ok((_, failures)) = keyring.seal_despite_plugins(&contents.recipients)
+    {
+        for failure in failures {
+            printer.note(&format!(
+                "warning: an offline identity cannot decrypt new backups until its age plugin works on this \
+                 node: {failure}"
+            ));
+        }
     }
 }
 

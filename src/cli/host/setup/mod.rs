@@ -21,7 +21,6 @@ use strongroom_node::server::{self, ServerError};
 use self::host::{Host, Purpose, Work, conflict};
 pub(super) use self::join::JoinCommand;
 use self::offline::OfflineFlags;
-use self::restore::RestoreFlags;
 pub(super) use self::restore::{is_restoring, restore};
 pub(super) use self::settings::HostFlags;
 pub(super) use self::systemd::{DATA_DIR, has_systemd};
@@ -35,8 +34,8 @@ const FIRST_NODE: NodeId = 1;
 pub(in crate::cli) struct SetupCommand {
     /// The name of the new cluster, such as acme. If this host is already a node of that cluster, the command
     /// prints a new token as long as the cluster has fewer than three nodes.
-    #[arg(long, value_name = "NAME", required_unless_present = "restore")]
-    cluster: Option<ClusterName>,
+    #[arg(long, value_name = "NAME")]
+    cluster: ClusterName,
     /// The name of the first administrator. The default is the user who ran sudo, or else `admin`.
     #[arg(long, value_name = "NAME")]
     admin: Option<String>,
@@ -48,15 +47,10 @@ pub(in crate::cli) struct SetupCommand {
     offline: OfflineFlags,
     #[command(flatten)]
     host: HostFlags,
-    #[command(flatten)]
-    backup: RestoreFlags,
 }
 
 impl SetupCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        if let Some(file) = &self.backup.restore {
-            return Box::pin(self.restore(file, global, printer)).await;
-        }
         let mut host = Host::open(self.host.dir.as_deref())?;
         let outcome = Box::pin(self.set_up(&mut host, global, printer)).await;
         host.end(outcome)
@@ -64,7 +58,7 @@ impl SetupCommand {
 
     async fn set_up(&self, host: &mut Host, global: &Global, printer: Printer) -> Result<(), Failure> {
         let administrator = Administrator::new(self.admin.as_deref(), host, global)?;
-        let cluster = self.cluster.as_ref().expect("clap requires it without --restore");
+        let cluster = &self.cluster;
         let (config, origin) = match host.existing()? {
             Some(config) => (self.repeat(cluster, config, host, printer)?, Origin::Existing),
             None => {

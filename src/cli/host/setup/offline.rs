@@ -21,11 +21,11 @@ const CONFIRMATIONS_MAX: usize = 3;
 pub(super) struct OfflineFlags {
     /// Use your own disaster recovery key, for example from age-keygen. Give its public key (the offline
     /// recipient).
-    #[arg(long, value_name = "age1…", conflicts_with_all = ["offline_identity_out", "restore"])]
+    #[arg(long, value_name = "age1…", conflicts_with = "offline_identity_out")]
     offline_recipient: Option<String>,
     /// Write the new disaster recovery key (offline identity) to this new file instead of printing it. Do not
     /// keep the file on a node.
-    #[arg(long, value_name = "FILE", conflicts_with = "restore")]
+    #[arg(long, value_name = "FILE")]
     pub(super) offline_identity_out: Option<PathBuf>,
 }
 

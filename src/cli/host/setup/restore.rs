@@ -1,68 +1,19 @@
-//! A restore on a host that has no configuration yet, and its older name `setup --restore`.
+//! A restore on a host that has no configuration yet.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::Args;
 use strongroom_node::server::ServerError;
 use strongroom_node::server::restore::unused_id;
 use strongroom_store::aside;
 use strongroom_store::directory::holds_data;
 use strongroom_util::private_file::directory_of;
 
-use super::host::{Host, Purpose, Work, conflict, unfinished_in};
+use super::host::{Host, Purpose, Work, unfinished_in};
 use super::welcome::{self, Administrator, Origin, while_running};
-use super::{HostFlags, SetupCommand, is_taken};
-use crate::cli::host::backup::ExpectedCa;
-use crate::cli::host::restore::{Access, Order, Outcome, Safe, State};
+use super::{HostFlags, is_taken};
+use crate::cli::host::restore::{Access, Order, Outcome, State};
 use crate::cli::host::unseal::rename_as_old;
-use crate::cli::{Failure, Global, Printer};
-
-#[derive(Debug, Args)]
-#[command(mut_arg("ca", |ca| ca.requires("restore").hide(true)))]
-#[command(mut_arg("fingerprint", |it| it.requires("restore").hide(true)))]
-pub(super) struct RestoreFlags {
-    /// An older form of `strongroom restore`, which does not ask and moves nothing aside.
-    #[arg(long, hide = true, value_name = "BACKUP")]
-    pub(super) restore: Option<PathBuf>,
-    /// The file of an offline identity. Without it, or with -, it is typed or piped in.
-    #[arg(long, hide = true, value_name = "FILE", requires = "restore")]
-    identity: Option<PathBuf>,
-    /// Make a copy that is not related to the original.
-    #[arg(long, hide = true, requires = "restore")]
-    copy: bool,
-    #[command(flatten)]
-    expected_ca: ExpectedCa,
-}
-
-impl SetupCommand {
-    pub(super) async fn restore(
-        &self,
-        file: &Path,
-        global: &Global,
-        printer: Printer,
-    ) -> Result<(), Failure> {
-        let RestoreFlags { identity, copy, expected_ca, .. } = &self.backup;
-        let order = Order {
-            identity: Safe::new(identity.as_deref()),
-            expected_ca,
-            is_copy: *copy,
-            is_dry_run: false,
-            is_confirmed: true,
-            may_move_aside: false,
-            global,
-            printer,
-        };
-        let state = State::open(file, None, &order)?;
-        let cluster = &state.contents.cluster.name;
-        if let Some(given) = self.cluster.as_ref().filter(|given| *given != cluster) {
-            return Err(conflict(format!(
-                "the backup is of cluster {cluster}, but --cluster says {given}. Leave out --cluster, or \
-                 use another backup"
-            )));
-        }
-        Box::pin(restore(&state, &self.host, self.admin.as_deref(), &order)).await?.print(printer)
-    }
-}
+use crate::cli::{Failure, Printer};
 
 /// Whether the configuration at `path` was written by an interrupted restore of `state`.
 pub(in crate::cli::host) fn is_restoring(path: &Path, state: &State, is_copy: bool) -> bool {
@@ -109,10 +60,7 @@ async fn set_up(
         None => {
             let (addresses, id) = (flags.addresses()?, unused_id(&state.contents)?);
             let work = Work::new(cluster.clone(), addresses.api(), purpose(state, order.is_copy));
-            let is_free = if order.may_move_aside { host.check_free(Some(&work)).is_ok() } else { true };
-            if is_free {
-                host.check_free(Some(&work))?;
-            }
+            let is_free = host.check_free(Some(&work)).is_ok();
             let draft = host.draft(cluster, id, &addresses)?.config;
             let mut outcome = state.outcome(&draft, &file, order);
             // A restore makes all the data or none, so an interrupted run may have finished it.

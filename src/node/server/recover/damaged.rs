@@ -47,17 +47,16 @@ pub(super) async fn plan(
     Ok(Some((RecoveryPlan { survey, objections, begun: None, unread }, remains)))
 }
 
-/// Repairs a damaged node, once the operator has confirmed the recovery and nothing speaks against it. Returns what
-/// could not be read.
-pub(super) async fn repair(config: &Config, order: &RecoveryOrder) -> Result<Vec<String>, RecoverError> {
-    let Some((plan, remains)) = plan(config, &order.allowed).await? else { return Ok(Vec::new()) };
+/// Repairs a damaged node, once the operator has confirmed the recovery and nothing speaks against it.
+pub(super) async fn repair(config: &Config, order: &RecoveryOrder) -> Result<(), RecoverError> {
+    let Some((plan, remains)) = plan(config, &order.allowed).await? else { return Ok(()) };
     if !plan.objections.is_empty() {
         return Err(RecoverError::Refused(Box::new(plan)));
     }
     let cluster = plan.survey.local.cluster.ok_or(NodeError::NoCluster)?;
     if order.confirmed != Some(cluster) {
-        return Err(RecoverError::Unconfirmed { plan: Box::new(plan), cluster });
+        return Err(RecoverError::Unconfirmed(cluster));
     }
     remains.repair(plan.survey.local.storage).await?;
-    Ok(plan.unread)
+    Ok(())
 }

@@ -23,7 +23,7 @@ use strongroom_config::Config;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::Revealers;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterId, NodeId};
+use strongroom_domain::values::ids::ClusterId;
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, holds_data};
 use strongroom_store::recovery::RecoveryNote;
@@ -73,16 +73,12 @@ impl RecoveryPlan {
 /// A cluster that was recovered.
 #[derive(Debug, Clone)]
 pub struct RecoveredCluster {
-    /// Its first member.
-    pub survivor: NodeId,
-    /// The members of the old cluster that were left behind.
-    pub lost: Vec<NodeId>,
-    /// The id of the old cluster.
-    pub previous: ClusterId,
-    /// The id of the new one.
+    /// Its id.
     pub cluster: ClusterId,
-    /// What could not be read of the survivor's data.
-    pub unread: Vec<String>,
+    /// Why clients may refuse it, and the offline recipients whose plugins have failed.
+    pub warnings: Vec<String>,
+    /// Who can get keys from it.
+    pub revealers: Revealers,
 }
 
 /// The reason why a cluster was not recovered.
@@ -95,12 +91,12 @@ pub enum RecoverError {
     /// There are objections. Nothing was changed.
     #[error("the cluster cannot be recovered from this node: {}", .0.objections.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Refused(Box<RecoveryPlan>),
-    /// A recovery cannot be undone, and the operator has not confirmed the cluster id. Nothing was changed.
+    /// The data does not belong to the cluster that the operator has confirmed. Nothing was changed.
     #[error(
-        "replacing cluster {cluster} with a new cluster must be confirmed with that cluster ID. Nothing was \
-         changed"
+        "this node's data now belongs to cluster {0}, which is not the one that was confirmed. Nothing was \
+         changed. Run the command again"
     )]
-    Unconfirmed { plan: Box<RecoveryPlan>, cluster: ClusterId },
+    Unconfirmed(ClusterId),
 }
 
 impl From<NodeError> for RecoverError {
@@ -156,25 +152,13 @@ async fn plan_recovery(config: &Config, allowed: &Allowed) -> Result<RecoveryPla
     }
 }
 
-/// Recovers the cluster from this node's data: see the module for the steps.
-pub async fn recover(config: &Config, order: &RecoveryOrder) -> Result<RecoveredCluster, RecoverError> {
-    Ok(recover_with(config, order, None).await?.0)
-}
-
-/// What an operator must check after a recovery.
-pub struct Remarks {
-    /// Why clients may refuse the new cluster, and the offline recipients whose plugins have failed.
-    pub warnings: Vec<String>,
-    /// Who can get keys from it.
-    pub revealers: Revealers,
-}
-
-/// As [`recover`]. The root of an `offline` identity signs the new CA, as in the restore of a backup.
-pub fn recover_with<'a>(
+/// Recovers the cluster from this node's data: see the module for the steps. The root of an `offline` identity signs the
+/// new CA, as in the restore of a backup.
+pub fn recover<'a>(
     config: &'a Config,
     order: &'a RecoveryOrder,
     offline: Option<&'a OfflineIdentity>,
-) -> BoxFuture<'a, Result<(RecoveredCluster, Remarks), RecoverError>> {
+) -> BoxFuture<'a, Result<RecoveredCluster, RecoverError>> {
     Box::pin(carry_out(config, order, offline))
 }
 
@@ -182,8 +166,8 @@ async fn carry_out(
     config: &Config,
     order: &RecoveryOrder,
     offline: Option<&OfflineIdentity>,
-) -> Result<(RecoveredCluster, Remarks), RecoverError> {
-    let unread = Box::pin(damaged::repair(config, order)).await?;
+) -> Result<RecoveredCluster, RecoverError> {
+    Box::pin(damaged::repair(config, order)).await?;
     let node = open_existing(config).await?;
     let checked = async {
         offline.map(|identity| check_opens(&node.storage, identity)).transpose()?;
@@ -198,12 +182,11 @@ async fn carry_out(
         }
     };
     let node = end_quarantine(node, config).await?;
-    let RecoveryNote { previous, cluster, lost, .. } = match plan.begun {
+    let RecoveryNote { cluster, .. } = match plan.begun {
         Some(note) => note,
         None => begin(&node, previous, plan.survey).await?,
     };
-    let remarks = run_alone(node, cluster, offline).await?;
-    Ok((RecoveredCluster { survivor: config.node_id, lost, previous, cluster, unread }, remarks))
+    run_alone(node, cluster, offline).await
 }
 
 /// A wrong identity must fail before the log is changed.
@@ -285,7 +268,7 @@ async fn check(
         return Err(NodeError::NoCluster.into());
     };
     if order.confirmed != Some(previous) {
-        return Err(RecoverError::Unconfirmed { plan: Box::new(plan), cluster: previous });
+        return Err(RecoverError::Unconfirmed(previous));
     }
     let supported = node.options.feature_level;
     if supported < FeatureLevel::DEPARTURES {
@@ -321,7 +304,7 @@ async fn run_alone(
     node: StoppedNode,
     cluster: ClusterId,
     offline: Option<&OfflineIdentity>,
-) -> Result<Remarks, RecoverError> {
+) -> Result<RecoveredCluster, RecoverError> {
     let StoppedNode { tls, directory, key, options, storage } = node;
     // This node's data now defines the cluster, so the old watermark is void and the node is no longer
     // recovering.
@@ -333,15 +316,15 @@ async fn run_alone(
     let recovered = async {
         node.lead_alone().await?;
         let warnings = node.recover_cluster(cluster, offline).await?;
-        Ok::<_, NodeError>(Remarks { warnings, revealers: Revealers::read(&node.view()?)? })
+        Ok::<_, NodeError>(RecoveredCluster { cluster, warnings, revealers: Revealers::read(&node.view()?)? })
     };
     let recovered = recovered.await;
     node.stop().await;
     super::release(node).await;
-    let remarks = recovered?;
+    let recovered = recovered?;
     // The new cluster id is durable: the node may serve again.
     DataDir::open_or_create(&data_dir)?.remove_recovery_note()?;
-    Ok(remarks)
+    Ok(recovered)
 }
 
 /// Whether the snapshot and the log together have every entry.

@@ -1,174 +1,13 @@
-//! The survey of a restore from the node's own data, and the older command `recover-cluster`.
+//! What a restore in place has found out about the members, and what it may lose.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::{ArgGroup, Args};
 use serde::Serialize;
-use serde_json::json;
-use strongroom_config::Config;
 use strongroom_domain::values::ids::{ClusterId, NodeId};
-use strongroom_node::raft::recovery::{Allowed, Loss, Survey, Survivor};
-use strongroom_node::server::ServerError;
-use strongroom_node::server::recover::{self, RecoverError, RecoveredCluster, RecoveryOrder, RecoveryPlan};
-use strongroom_store::StoreError;
-use uuid::Uuid;
+use strongroom_node::raft::recovery::{Loss, Survey, Survivor};
+use strongroom_node::server::recover::RecoveryPlan;
 
-use super::handover::Handover;
-use super::node_config::NodeConfig;
-use super::salvage::{KEEP_OLD_DISKS, SALVAGE_OLD_DISKS, START_OLD_NODES};
-use super::server::stop_signals;
 use crate::cli::output::{cell, table};
-use crate::cli::{Exit, Failure, Printer};
-
-/// An older form of `strongroom restore`, for the data of this node. It neither stops nor starts the node.
-#[derive(Debug, Args)]
-#[command(hide = true)]
-#[command(group = ArgGroup::new("mode").args(["dry_run", "apply"]).required(true))]
-pub(in crate::cli) struct RecoverClusterCommand {
-    /// Show the survivors, the one with most of the log, and what may be lost. The node may be running. If it
-    /// is not, its storage is opened as at a start: committed entries are applied, but no entry, vote or
-    /// member changes. If its log is damaged, it is only read.
-    #[arg(long, alias = "plan")]
-    dry_run: bool,
-    /// Start the new cluster; the node must be stopped.
-    #[arg(long)]
-    apply: bool,
-    #[command(flatten)]
-    node: NodeConfig,
-    /// The ID of the node's cluster, as --dry-run shows it.
-    #[arg(long, value_name = "CLUSTER_ID", requires = "apply")]
-    confirm: Option<Uuid>,
-    #[command(flatten)]
-    risks: Risks,
-}
-
-/// The risks that the operator accepts in a restore from the node's own data.
-#[derive(Debug, Args)]
-pub(super) struct Risks {
-    /// Use this node's data although the survivor NODE has more of the log: its additional entries are lost.
-    /// May be repeated. With the ID of this node: proceed although its log is damaged, and lose the entries
-    /// behind the damage.
-    #[arg(long, value_name = "NODE")]
-    allow_losing_entries_of: Vec<NodeId>,
-    /// Use this node's data although it is a learner: only if no voter survives.
-    #[arg(long)]
-    from_learner: bool,
-}
-
-impl Risks {
-    pub(super) fn allowed(&self) -> Allowed {
-        let losing_entries_of = self.allow_losing_entries_of.iter().copied().collect();
-        Allowed { losing_entries_of, from_learner: self.from_learner }
-    }
-}
-
-/// Loads the configuration of a node whose data is about to be opened, and may be damaged.
-pub(super) fn load_to_recover(
-    node: &NodeConfig,
-    printer: Printer,
-) -> Result<(Config, Option<Handover>), Failure> {
-    match node.load_unchecked() {
-        // The checks of a start would refuse this directory.
-        Ok(config) if recover::lacks_identity(&config) => {
-            let handover = Handover::prepare(&config.data_dir, printer);
-            Ok((config, handover))
-        }
-        _ => node.load_to_write(printer),
-    }
-}
-
-impl RecoverClusterCommand {
-    pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
-        let (config, _handover) = load_to_recover(&self.node, printer)?;
-        let allowed = self.risks.allowed();
-        if self.dry_run {
-            // The first Ctrl-C is ignored: the trial is short, and its files are handed over only after it has closed them.
-            let stop = stop_signals()?.now;
-            let plan = stop.run_until_cancelled(recover::plan(&config, &allowed)).await;
-            let plan = plan
-                .ok_or_else(|| Failure::failed("the dry run was interrupted. The cluster was not changed"))?;
-            return self.show(&plan.map_err(failure_of)?, printer);
-        }
-        let request = RecoveryOrder { allowed, confirmed: self.confirm.map(ClusterId) };
-        match recover::recover_with(&config, &request, None).await {
-            Ok((recovered, remarks)) => {
-                remarks.warnings.iter().for_each(|warning| printer.note(&format!("warning: {warning}")));
-                self.done(&recovered, &config, printer)
-            }
-            Err(RecoverError::Server(error)) => Err(failure_of(error)),
-            Err(error @ RecoverError::Refused(_)) => Err(Failure::new(Exit::Conflict, error.to_string())
-                .with_hint("`strongroom restore --dry-run` shows what was found")),
-            Err(RecoverError::Unconfirmed { plan, cluster }) => {
-                self.show(&plan, printer)?;
-                let message = match self.confirm {
-                    None => "starting a new cluster cannot be undone, so it needs --confirm. Nothing was \
-                        changed"
-                        .to_owned(),
-                    Some(_) => format!(
-                        "--confirm does not match this node's cluster ID, which is {cluster}. Nothing was \
-                         changed"
-                    ),
-                };
-                Err(Failure::new(Exit::Invalid, message)
-                    .with_hint(format!("to continue, give --confirm {cluster}")))
-            }
-        }
-    }
-
-    fn show(&self, plan: &RecoveryPlan, printer: Printer) -> Result<(), Failure> {
-        let report = PlanReport::of(plan);
-        printer.result(&report, || report.text())
-    }
-
-    fn done(&self, recovered: &RecoveredCluster, config: &Config, printer: Printer) -> Result<(), Failure> {
-        let RecoveredCluster { survivor, lost, previous, cluster, unread } = recovered;
-        unread.iter().for_each(|what| printer.note(&format!("warning: could not be read: {what}")));
-        let next = self.next_steps(config);
-        let document = json!({
-            "cluster": cluster,
-            "previous": previous,
-            "survivor": survivor,
-            "lost": lost,
-            "next": next,
-        });
-        printer.result(&document, || {
-            let steps = next.iter().zip(1..).map(|(step, n)| format!("  {n}. {step}"));
-            format!(
-                "node {survivor} of cluster {previous} continues as cluster {cluster}\nnext:\n{}",
-                steps.collect::<Vec<_>>().join("\n")
-            )
-        })
-    }
-
-    fn next_steps(&self, config: &Config) -> Vec<String> {
-        let add_nodes = match config.tls.is_from_cluster() {
-            true => [
-                "strongroom member invite --nodes 2, with --as-node if you have no profile",
-                "strongroom join TOKEN, on each new host",
-            ],
-            false => [
-                "on each new host: a node id that was never used, an empty data directory, a certificate for that id",
-                "strongroom member add HOST:PORT, until `strongroom status` tolerates a failure again",
-            ],
-        };
-        let rest = add_nodes.into_iter().chain([START_OLD_NODES, SALVAGE_OLD_DISKS, KEEP_OLD_DISKS]);
-        [self.node.start_command()].into_iter().chain(rest.map(str::to_owned)).collect()
-    }
-}
-
-pub(super) fn failure_of(error: ServerError) -> Failure {
-    match error {
-        ServerError::Store(StoreError::Locked(_)) => {
-            Failure::from(error).with_hint("stop the node on this host first")
-        }
-        ServerError::Store(StoreError::Log(_) | StoreError::Unrecoverable { .. }) => Failure::from(error)
-            .with_hint(
-                "run the recovery on another surviving node, or restore a backup. Keep this disk, because \
-                 `strongroom salvage` and `strongroom key show` can still read keys from it",
-            ),
-        error => error.into(),
-    }
-}
 
 /// The findings for output. Scripts rely on the names.
 #[derive(Serialize)]
@@ -258,19 +97,6 @@ impl<'a> PlanReport<'a> {
         }
     }
 
-    fn text(&self) -> String {
-        let verdict = match (self.begun.and(self.cluster), self.objections.is_empty()) {
-            (Some(previous), _) => {
-                format!("next: run the same command with --apply and --confirm {previous}")
-            }
-            (None, true) => "this node can be recovered with --apply".to_owned(),
-            (None, false) => {
-                format!("--apply on this node would be refused:\n  - {}", self.objections.join("\n  - "))
-            }
-        };
-        format!("{}\n{verdict}", self.findings())
-    }
-
     /// The survivors and what may be lost, for a person.
     pub(super) fn findings(&self) -> String {
         if let Some(begun) = self.begun {
@@ -358,9 +184,10 @@ fn members_text(members: &[MemberReport<'_>]) -> String {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::state::LogPosition;
-    use strongroom_node::raft::recovery::{KnownMembership, SurveyedMember};
+    use strongroom_node::raft::recovery::{Allowed, KnownMembership, SurveyedMember};
     use strongroom_node::raft::types::Member;
     use strongroom_store::recovery::RecoveryNote;
+    use uuid::Uuid;
 
     use super::*;
 
@@ -402,8 +229,8 @@ mod tests {
                 unread: Vec::new(),
             };
             let report = PlanReport::of(&plan);
-            format!("{}\n{:#}\n", report.text(), serde_json::to_value(&report).unwrap())
+            format!("{}\n{:#}\n", report.findings(), serde_json::to_value(&report).unwrap())
         });
-        assert_eq!(printed.concat(), include_str!("recover_cluster.txt"));
+        assert_eq!(printed.concat(), include_str!("survey.txt"));
     }
 }

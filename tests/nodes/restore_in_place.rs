@@ -1,4 +1,4 @@
-//! `recover-cluster` after a permanent loss of the quorum, with real processes, `kill -9`, and lost nodes that return.
+//! `restore` from a survivor's own data after a permanent loss of the quorum, with real processes, `kill -9`, and lost nodes that return.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -85,15 +85,15 @@ fn config_of(test: &TestCluster, node: NodeId) -> PathBuf {
     test.cluster.layout().node(node).expect("a node").config_path()
 }
 
-fn recover_command(test: &TestCluster, node: NodeId, arguments: &[&str]) -> Command {
+fn restore_command(test: &TestCluster, node: NodeId, arguments: &[&str]) -> Command {
     let mut command = Command::new(program());
-    command.arg("recover-cluster").args(arguments).arg("--config").arg(config_of(test, node));
+    command.arg("restore").args(arguments).arg("--config").arg(config_of(test, node));
     command.env("STRONGROOM_OUTPUT", "json");
     command
 }
 
-fn recover_cluster(test: &TestCluster, node: NodeId, arguments: &[&str]) -> Output {
-    run(recover_command(test, node, arguments), "")
+fn restore(test: &TestCluster, node: NodeId, arguments: &[&str]) -> Output {
+    run(restore_command(test, node, arguments), "")
 }
 
 fn document(output: &Output) -> Value {
@@ -101,17 +101,19 @@ fn document(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("no document; it said: {stderr}"))
 }
 
-/// The plan as `node` makes it.
+/// The survey as `node` makes it. A dry run fails exactly if there are objections.
 fn plan_of(test: &TestCluster, node: NodeId) -> Value {
-    let output = recover_cluster(test, node, &["--plan"]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    document(&output)
+    let output = restore(test, node, &["--dry-run"]);
+    let plan = document(&output)["survey"].clone();
+    let code = if plan["objections"] == serde_json::json!([]) { 0 } else { 5 };
+    assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
+    plan
 }
 
-/// Asserts that `--apply` on `node` is refused with a conflict that says `why`.
+/// Asserts that a restore on `node` is refused with a conflict that says `why`.
 #[track_caller]
-fn assert_refused(test: &TestCluster, node: NodeId, arguments: &[&str], why: &str) {
-    let output = recover_cluster(test, node, &[&["--apply"], arguments].concat());
+fn assert_refused(test: &TestCluster, node: NodeId, why: &str) {
+    let output = restore(test, node, &["--yes"]);
     let (code, error) = failure(&output);
     let message = error["message"].as_str().expect("a message");
     assert_eq!(code, 5, "{error}");
@@ -165,35 +167,30 @@ async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
         test.cluster.kill(node).await.expect("killed");
     }
 
-    // The plan needs no stop, and --apply does.
+    // The plan needs no stop, and the restore does.
     let plan = quorum_given_up(&test, 1, &["this node is still running"]).await;
     assert_eq!((&plan["running"], &plan["most"]), (&true.into(), &1.into()));
     assert_eq!((&plan["survivors"], &plan["quorum"]), (&serde_json::json!([1]), &2.into()));
     assert_eq!(plan["may_lose_after"], plan["members"][0]["last_log"], "{plan}");
     assert!(plan["loss"].as_str().expect("words").contains("1 of 3 voters survive"), "{plan}");
-    assert_refused(&test, 1, &["--confirm", &before], "in use by another process");
+    assert_refused(&test, 1, "this node is still running");
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
 
     // Another survivor, started again, makes a quorum with this one.
     test.cluster.start(2).await.expect("comes back");
-    assert_refused(&test, 1, &["--confirm", &before], "are a majority. Start them");
+    assert_refused(&test, 1, "are a majority. Start them");
     test.cluster.kill(2).await.expect("killed for good");
 
-    // It is said what would be done; nothing is done without the id of the cluster that ends.
+    // It is said what would be done; nothing is done without a confirmation.
     let plan = plan_of(&test, 1);
     assert_eq!((&plan["running"], &plan["objections"]), (&false.into(), &serde_json::json!([])));
-    let other = uuid::Uuid::new_v4().to_string();
-    for confirm in [&[][..], &["--confirm", other.as_str()]] {
-        let output = recover_cluster(&test, 1, &[&["--apply"], confirm].concat());
-        let (code, error) = failure(&output);
-        assert_eq!(code, 2, "{error}");
-        assert!(error["hint"].as_str().expect("a hint").contains(&before), "{error}");
-        assert_eq!(document(&output)["most"], 1);
-    }
+    assert_eq!(plan["most"], 1);
+    let (code, error) = failure(&restore(&test, 1, &[]));
+    assert!(code == 2 && error["hint"].as_str().expect("a hint").contains("--yes"), "{error}");
     let (unchanged, _) = audit_of(&test, 1).await;
     assert_eq!(unchanged.to_string(), before);
 
-    let after = apply_through_a_crash(&mut test, &before).await;
+    let after = apply_through_a_crash(&mut test).await;
     let (cluster, events) = audit_of(&test, 1).await;
     assert_eq!(cluster.to_string(), after);
     let recovered: Vec<_> =
@@ -203,7 +200,7 @@ async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
 
     test.cluster.start(1).await.expect("serves");
     test.cluster.wait_settled(&[1]).await.expect("alone");
-    assert_refused(&test, 1, &["--confirm", &after], "in use by another process");
+    assert_refused(&test, 1, "this node is still running");
     let mut acknowledged = acknowledged;
     assert_all_readable(&test, 1, &acknowledged).await;
     assert_verifies(&test, &acknowledged[0].1);
@@ -251,10 +248,10 @@ async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
 }
 
 /// Begins, is killed in the middle, is not served in between, and goes on; answers the id of the new cluster.
-async fn apply_through_a_crash(test: &mut TestCluster, before: &str) -> String {
+async fn apply_through_a_crash(test: &mut TestCluster) -> String {
     let note = test.cluster.layout().node(1).expect("a node").data_path().join("recovery.json");
     let before_it = memberships_in_the_log(test);
-    let mut command = recover_command(test, 1, &["--apply", "--confirm", before]);
+    let mut command = restore_command(test, 1, &["--yes"]);
     let mut begun = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts");
     // Behind that entry it waits for an election, which takes longer than a look at the log.
     let deadline = Instant::now() + SOON;
@@ -268,17 +265,16 @@ async fn apply_through_a_crash(test: &mut TestCluster, before: &str) -> String {
     let promised: Value = serde_json::from_str(&text).expect("JSON");
 
     let error = test.cluster.start(1).await.expect_err("it is not served half done").to_string();
-    assert!(error.contains("incomplete. Run the same command again"), "{error}");
+    assert!(error.contains("incomplete. Run `strongroom restore` again"), "{error}");
     let plan = plan_of(test, 1);
     assert_eq!(plan["begun"], promised["cluster"], "{plan}");
 
-    let output = recover_cluster(test, 1, &["--apply", "--confirm", before]);
+    let output = restore(test, 1, &["--yes"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let done = document(&output);
     assert_eq!(done["cluster"], promised["cluster"], "the identity of the first attempt");
-    assert_eq!(done["lost"], serde_json::json!([2, 3]));
     assert!(!note.exists());
-    assert_refused(test, 1, &["--confirm", before], "are a majority. Start them");
+    assert_refused(test, 1, "are a majority. Start them");
     done["cluster"].as_str().expect("an id").to_owned()
 }
 
@@ -324,14 +320,14 @@ async fn of_two_survivors_of_five_the_one_with_more_of_the_log_goes_on() {
     let plan = quorum_given_up(&test, lesser, &[&ahead]).await;
     assert_eq!((&plan["most"], &plan["quorum"]), (&greater.into(), &3.into()), "{plan}");
     let before = plan["cluster"].as_str().expect("an id").to_owned();
-    assert_refused(&test, lesser, &["--confirm", &before], &ahead);
+    assert_refused(&test, lesser, &ahead);
     let (unchanged, _) = audit_of(&test, lesser).await;
     assert_eq!(unchanged.to_string(), before);
 
     test.cluster.start(lesser).await.expect("it still starts");
     assert!(test.cluster.stop(greater).await.expect("stopped"), "by itself");
     quorum_given_up(&test, greater, &[]).await;
-    let output = recover_cluster(&test, greater, &["--apply", "--confirm", &before]);
+    let output = restore(&test, greater, &["--yes"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let after = document(&output)["cluster"].as_str().expect("an id").to_owned();
     test.cluster.start(greater).await.expect("serves");
@@ -341,30 +337,24 @@ async fn of_two_survivors_of_five_the_one_with_more_of_the_log_goes_on() {
 
     // The other one must not begin a history of its own beside it.
     assert!(test.cluster.stop(lesser).await.expect("stopped"), "by itself");
-    assert_refused(
-        &test,
-        lesser,
-        &["--confirm", &before],
-        &format!("already restored on node {greater}, as cluster {after}"),
-    );
+    assert_refused(&test, lesser, &format!("already restored on node {greater}, as cluster {after}"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_directory_is_not_made_into_a_node() {
     let test = cluster_of(&[1], 2).await;
-    let (code, error) = failure(&recover_cluster(&test, 2, &["--plan"]));
-    assert_eq!(code, 1, "{error}");
+    let (code, error) = failure(&restore(&test, 2, &["--dry-run"]));
+    assert_eq!(code, 2, "{error}");
     assert!(error["message"].as_str().expect("a message").contains("contains no node data"), "{error}");
     assert!(!test.cluster.layout().node(2).expect("a node").data_path().exists());
 }
 
-/// A cluster whose node 2 is lost and whose node 1 is stopped, with its id. Node 3 has never run.
-async fn stopped_survivor() -> (TestCluster, String) {
+/// A cluster whose node 2 is lost and whose node 1 is stopped. Node 3 has never run.
+async fn stopped_survivor() -> TestCluster {
     let mut test = cluster_of(&[1, 2], 3).await;
-    let cluster = test.client("operator", &[1]).status().await.expect("status").cluster;
     test.cluster.kill(2).await.expect("killed");
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
-    (test, cluster)
+    test
 }
 
 /// The files and folders at `path` that belong to root.
@@ -380,7 +370,7 @@ async fn root_leaves_no_file_of_its_own_in_the_directory_of_another_user() {
     if !rustix::process::geteuid().is_root() {
         return;
     }
-    let (mut test, cluster) = stopped_survivor().await;
+    let mut test = stopped_survivor().await;
     let [data, empty] = [1, 3].map(|node| test.cluster.layout().node(node).expect("a node").data_path());
     std::fs::create_dir(&empty).expect("made");
     let given = Command::new("chown").args(["-R", "4242"]).args([&data, &empty]).status();
@@ -388,10 +378,8 @@ async fn root_leaves_no_file_of_its_own_in_the_directory_of_another_user() {
     let none: [PathBuf; 0] = [];
 
     // A trial, a refusal and a recovery.
-    for (arguments, succeeds) in
-        [(&["--dry-run"][..], true), (&["--apply"], false), (&["--apply", "--confirm", &cluster], true)]
-    {
-        let output = recover_cluster(&test, 1, arguments);
+    for (arguments, succeeds) in [(&["--dry-run"][..], true), (&[], false), (&["--yes"], true)] {
+        let output = restore(&test, 1, arguments);
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() == succeeds && !said.contains("belongs to user"), "{said}");
         assert_eq!(roots_files(&data), none, "{arguments:?}");
@@ -408,33 +396,31 @@ async fn root_leaves_no_file_of_its_own_in_the_directory_of_another_user() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recovery_advises_to_keep_and_salvage_the_old_disks() {
-    let (test, cluster) = stopped_survivor().await;
-    let next = document(&recover_cluster(&test, 1, &["--apply", "--confirm", &cluster]))["next"].to_string();
-    let place = |words| next.find(words).unwrap_or_else(|| panic!("{words} is not in {next}"));
-    assert!(place("salvage DIR --identity FILE --apply") < place("keep every old disk"), "{next}");
+async fn a_recovery_advises_to_salvage_the_old_disks() {
+    let test = stopped_survivor().await;
+    let next = document(&restore(&test, 1, &["--yes"]))["next"].to_string();
+    assert!(next.contains("Run `strongroom salvage` on every other old disk"), "{next}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_cannot_recover_the_cluster() {
-    let (test, cluster) = stopped_survivor().await;
+    let test = stopped_survivor().await;
     let data = test.cluster.layout().node(1).expect("a node").data_path();
     std::fs::write(data.join("removed"), "node 1 was removed").expect("written");
     let why = "the cluster cannot be restored from this node (node 1 was removed";
-    assert_refused(&test, 1, &["--confirm", &cluster], why);
+    assert_refused(&test, 1, why);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_survivor_recovers_the_cluster_although_it_is_quarantined() {
     let mut test = cluster_of(&[1], 1).await;
-    let cluster = test.client("operator", &[1]).status().await.expect("status").cluster;
     let kept = escrow(&test, &[1], 1, 3).await;
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
     let data = test.cluster.layout().node(1).expect("a node").data_path();
     std::fs::write(data.join("quarantine.json"), "{").expect("written");
     let remark = plan_of(&test, 1)["members"][0]["remark"].to_string();
     assert!(remark.contains("out of service: its record of an earlier quarantine"), "{remark}");
-    document(&recover_cluster(&test, 1, &["--apply", "--confirm", &cluster]));
+    document(&restore(&test, 1, &["--yes"]));
     test.cluster.start(1).await.expect("it starts");
     assert_all_held(&test, 1, &kept).await;
     escrow(&test, &[1], 10, 1).await;
@@ -448,10 +434,10 @@ async fn a_quarantined_state_that_cannot_be_rebuilt_does_not_become_the_cluster(
     // A backup takes a snapshot, before which the log is purged.
     crate::backup::done(&test, "backup create saved");
     let is_purged = |status: &StatusResponse| status.nodes[0].purged > 0;
-    let cluster = test.cluster.wait_for("the purge", SOON, &[1], is_purged).await.expect("purged").cluster;
+    test.cluster.wait_for("the purge", SOON, &[1], is_purged).await.expect("purged");
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
     let data = test.cluster.layout().node(1).expect("a node").data_path();
     std::fs::write(data.join("quarantine.json"), "{").expect("written");
     std::fs::remove_dir_all(data.join("snapshots")).expect("removed");
-    assert_refused(&test, 1, &["--confirm", &cluster], "the cluster cannot be restored from this node");
+    assert_refused(&test, 1, "the cluster cannot be restored from this node");
 }
