@@ -30,7 +30,7 @@ pub const NOT_BEGUN_KEY: &str = "strongroom-not-begun";
 pub const RETRY_AFTER_KEY: &str = "retry-after";
 /// Metadata key that tells a node that it was removed.
 pub const REMOVED_KEY: &str = "strongroom-removed";
-/// How this program names itself to servers. Nodes rely on it: see `grpc/audit_reader.rs`.
+/// How this program names itself to servers.
 pub const USER_AGENT: &str = concat!("strongroom/", env!("CARGO_PKG_VERSION"));
 /// Longest request a client may send: a secret of 64 KiB, a key package of 64 KiB, and names.
 pub const API_MESSAGE_MAX_BYTES: usize = 256 * 1024;

@@ -19,7 +19,6 @@ use strongroom_protocol::proto::portal_service_server::PortalService;
 use strongroom_protocol::proto::recovery_service_server::RecoveryService;
 use tonic::{Request, Response, Streaming};
 
-use super::audit_reader::reader_of;
 use super::{CallerConnection, StatusStream, caller_of, connection, streamed};
 use crate::service::authz::{Caller, check_certificate};
 use crate::service::gate::{Turn, is_routine};
@@ -101,9 +100,8 @@ adapter! {
     type ReadStream = StatusStream<proto::AuditPart>;
 
     async fn read(service, request: proto::ReadAuditRequest) -> StatusStream<proto::AuditPart> {
-        let program = reader_of(&request);
         let (caller, request) = split(service, request, &[ReadAudit])?;
-        Ok(streamed(Service::read_audit(service, &caller, request, program).await?))
+        Ok(streamed(Service::read_audit(service, &caller, request).await?))
     }
 }
 

@@ -4,12 +4,10 @@
 //! |---|---|
 //! | `adapters` | one line or a few for each method: finds the caller and calls the operation |
 //! | [`status`] | errors as gRPC statuses |
-//! | `audit_reader` | recognises old programs that read the audit trail |
 //! | [`peer`] | the service for other nodes |
 //! | [`authz`] | which node calls, and whether it may |
 
 mod adapters;
-mod audit_reader;
 pub mod authz;
 pub mod peer;
 pub mod status;

@@ -19,7 +19,6 @@ mod expiry;
 mod files;
 mod foreign;
 mod held;
-mod hello;
 mod lists;
 mod outbound;
 mod peer;
@@ -61,7 +60,6 @@ pub use expiry::{
 pub use files::read_private;
 pub use foreign::{ForeignAuthority, ForeignDevice};
 pub use held::HeldKey;
-use hello::HelloObserver;
 pub use outbound::connection_error;
 pub use outbound::{client_connector, https_connector};
 pub use peer::PeerCertificate;
@@ -335,11 +333,7 @@ impl Tls {
         tcp: TcpStream,
     ) -> Result<(server::TlsStream<TcpStream>, PeerCertificate), TlsError> {
         let credentials = self.shared.current.load_full();
-        let (hello, config) = HelloObserver::of(&credentials.clients.config);
-        let acceptor = Acceptor { config, ..credentials.clients.clone() };
-        let (stream, mut peer) = self.accept_by(tcp, acceptor, credentials.generation).await?;
-        peer.offered_only_tls13 = hello.saw_only_tls13_suites();
-        Ok((stream, peer))
+        self.accept_by(tcp, credentials.clients.clone(), credentials.generation).await
     }
 
     /// As [`Tls::accept`], but accepts nodes only.

@@ -29,8 +29,6 @@ pub struct PeerCertificate {
     pub device_key: Option<PublicKeyHash>,
     /// The id of an agent that may have chosen its own name: the cluster issued its certificate, or a CA for agents only.
     pub device: Option<DeviceId>,
-    /// Whether the other end is a client that offered no cipher suite of TLS 1.2.
-    pub offered_only_tls13: bool,
     /// The generation of our credentials that the connection was made with.
     pub(super) connected_under: u64,
     judged: Arc<JudgedChain>,
@@ -96,7 +94,6 @@ impl PeerCertificate {
             not_after: verified.not_after,
             device_key: verified.device_key,
             device: verified.device,
-            offered_only_tls13: false,
             connected_under: generation,
             judged: Arc::new(judged),
         })

@@ -5,8 +5,6 @@
 //! audited: an auditor must be able to read without a quorum, and verifying the trail must not change it. The
 //! node's log says who read.
 
-mod released;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -15,7 +13,6 @@ use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::ChainHead;
 use strongroom_domain::audit::context::{PolicyVersion, approver_of};
 use strongroom_domain::audit::query::{Filter, Window};
-use strongroom_domain::audit::readers::Reader;
 use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -73,12 +70,11 @@ impl Service {
         }
     }
 
-    /// Streams audit records. `program` is the release that will check them.
+    /// Streams audit records.
     pub async fn read_audit(
         &self,
         caller: &Caller,
         request: ReadAuditRequest,
-        program: Reader,
     ) -> Result<ResponseStream<AuditPart>, ServiceError> {
         self.authorize(caller, Operation::ReadAudit)?;
         let filter = match request.filter.as_ref() {
@@ -105,9 +101,6 @@ impl Service {
         let (expired, checkpoint) = self.ends_of_trail().await?;
         let head = checkpoint.seq;
         let asked = window(&request, head)?;
-        if program != Reader::Current && asked.after < expired.sequence {
-            return Err(released::too_old_for(expired.sequence + 1));
-        }
         let end = if request.newest_first { asked.after } else { asked.to };
         let read =
             move |view: &View| Ok((asked.within(view, &filter)?, filter, lookup::audit_expiry(view)?.last));
@@ -137,7 +130,6 @@ impl Service {
             filter,
             newest_first: request.newest_first,
             remaining: (request.limit > 0).then_some(request.limit),
-            program,
         };
         spawn(reader.serve(serving, begin));
         Ok(answers)
@@ -198,7 +190,6 @@ struct AuditReader {
     newest_first: bool,
     /// How many more records the client wants; `None` for all.
     remaining: Option<u64>,
-    program: Reader,
 }
 
 impl AuditReader {
@@ -238,18 +229,9 @@ impl AuditReader {
             records.truncate(lines.len());
             Ok((records, lines, window, is_overtaken))
         };
-        let (mut records, mut lines, mut window, is_overtaken) = self.service.read_state(read).await?;
+        let (mut records, mut lines, window, is_overtaken) = self.service.read_state(read).await?;
         if is_overtaken {
             return Err(overtaken());
-        }
-        // An old program gets all records before the first one that it cannot check, and the error on the next page.
-        if let Some(place) = records.iter().position(|record| !record.is_readable_by(self.program)) {
-            let unknown = records[place].sequence;
-            if place == 0 {
-                return Err(released::too_old_for(unknown));
-            }
-            records.truncate(place);
-            window.after = unknown - 1;
         }
         self.window = window;
         let mut cut = false;

@@ -9,7 +9,6 @@ use serde_json::Value;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::context::PolicyVersion;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
-use strongroom_domain::audit::readers::Reader;
 use strongroom_domain::audit::{AuditEvent, line};
 use strongroom_domain::latest::Event;
 use strongroom_domain::policy::Operation;
@@ -194,8 +193,7 @@ pub async fn list(by: Overseer<'_>, filter: TrailFilter<'_>, to: &str) -> Result
     let to = given(to, |to| to.parse().map_err(|_| Invalid::new("to", "the number of an audit record")))?
         .unwrap_or(0);
     let message = ReadAuditRequest { to, newest_first: true, limit: PAGE_RECORDS, ..read_filter(filter)? };
-    let mut parts =
-        by.service().read_audit(&by.caller(Operation::ReadAudit), message, Reader::Current).await?;
+    let mut parts = by.service().read_audit(&by.caller(Operation::ReadAudit), message).await?;
     let (began, mut answer) = (Instant::now(), TrailAnswer::default());
     while let Some(part) = parts.try_next().await? {
         if let Some(Part::Begin(begin)) = &part.part {
@@ -231,10 +229,7 @@ pub async fn export(
             .into());
         }
     };
-    let parts = by
-        .service()
-        .read_audit(&by.caller(Operation::ReadAudit), read_filter(filter)?, Reader::Current)
-        .await?;
+    let parts = by.service().read_audit(&by.caller(Operation::ReadAudit), read_filter(filter)?).await?;
     let mut head = 0;
     let pieces = parts.map(move |part| {
         let part = part?.part;
