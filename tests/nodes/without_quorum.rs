@@ -41,7 +41,7 @@ async fn escrow(test: &TestCluster, nodes: &[NodeId], keys: std::ops::Range<u64>
 async fn reveals_of_a_restarted_lone_survivor_are_audited_in_the_new_cluster() {
     let mut test = three_of(5, "").await;
     escrow(&test, &ALL, 1..5).await;
-    let status = test.cluster.wait_settled(&ALL).await.expect("all have it");
+    test.cluster.wait_settled(&ALL).await.expect("all have it");
     for node in ALL {
         test.cluster.kill(node).await.expect("killed");
     }
