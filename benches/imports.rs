@@ -10,13 +10,13 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use clap::{Parser, value_parser};
-use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_benches::disk::Disk;
 use strongroom_benches::figures::{OURS, median};
 use strongroom_benches::load::Client as _;
 use strongroom_benches::meter::Meter;
 use strongroom_benches::ours::EscrowClient;
 use strongroom_benches::visitor::Visitor;
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_testing::fleet::{intune_export, table};
 use strongroom_testing::{TestCluster, plan, program};
 

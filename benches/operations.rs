@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use strongroom::domain::values::ids::NodeId;
-use strongroom::local_cluster::{ClusterPlan, LocalCluster};
-use strongroom::proto::membership_change::Change;
-use strongroom::proto::replace_member::Replacement;
-use strongroom::proto::{
+use strongroom_domain::values::ids::NodeId;
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
+use strongroom_protocol::proto::membership_change::Change;
+use strongroom_protocol::proto::replace_member::Replacement;
+use strongroom_protocol::proto::{
     DemoteMember, MembershipChange, PromoteMember, RemoveMember, ReplaceMember, TransferLeader,
 };
 use strongroom_testing::{self as common, TestCluster, deposit};

@@ -15,8 +15,7 @@
 //! | [`server`], [`config`], [`backup`] | runs a node inside your program, and reads its backups |
 //! | [`local_cluster`] | runs a cluster of processes on this machine, for tests |
 //!
-//! The other modules are internals of the program, and are hidden here. On Windows there is no node, so the last
-//! two rows are missing.
+//! The other modules are internals of the program. On Windows there is no node, so the last two rows are missing.
 
 pub mod cli;
 pub mod import;
@@ -32,6 +31,5 @@ pub use {
 #[cfg(unix)]
 pub use {
     strongroom_local_cluster as local_cluster,
-    strongroom_node::{backup, raft, seal, server},
-    strongroom_store as store,
+    strongroom_node::{backup, server},
 };

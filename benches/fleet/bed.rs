@@ -10,7 +10,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use strongroom::local_cluster::{LocalCluster, LocalClusterError};
+use strongroom_local_cluster::{LocalCluster, LocalClusterError};
 use tempfile::TempDir;
 
 use crate::common::{self, ALL, TestCluster};

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom::client::Client;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::ReportRequest;
+use strongroom_client::Client;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::proto::ReportRequest;
 use tokio_postgres::{Row, Statement};
 
 use crate::bed::Size;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom::domain::values::ids::NodeId;
 use strongroom_benches::restart::{Started, start};
+use strongroom_domain::values::ids::NodeId;
 
 use crate::bed::Size;
 use crate::common::{ALL, TestCluster};

@@ -6,8 +6,8 @@ use std::io::Cursor;
 use std::time::Instant;
 
 use futures_util::SinkExt as _;
-use strongroom::domain::reports::search::term::fold;
-use strongroom::domain::values::ids::Timestamp;
+use strongroom_domain::reports::search::term::fold;
+use strongroom_domain::values::ids::Timestamp;
 use tokio_postgres::Client;
 
 use crate::bed::Size;

@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use strongroom::client::Client;
-use strongroom::domain::values::ids::{NodeId, Role};
 use strongroom_benches::figures::Figures;
 use strongroom_benches::headline::{Headline, Unit};
 use strongroom_benches::metrics::metric;
@@ -13,6 +11,8 @@ use strongroom_benches::ours::Ours;
 use strongroom_benches::payload;
 use strongroom_benches::trust::tcp;
 use strongroom_benches::visitor::Visitor;
+use strongroom_client::Client;
+use strongroom_domain::values::ids::{NodeId, Role};
 use strongroom_testing::{ALL, others};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use strongroom::client::Client;
-use strongroom::domain::values::ids::NodeId;
 use strongroom_benches::keys::key;
 use strongroom_benches::load::Run;
 use strongroom_benches::payload;
 use strongroom_benches::visitor::Visitor;
+use strongroom_client::Client;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_testing::TestCluster;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout};
@@ -23,7 +23,7 @@ pub const WAYS: [&str; 2] = ["browser", "library"];
 /// Time between the beginnings of two reveals in each way.
 const EVERY: Duration = Duration::from_millis(50);
 /// A browser has failed after the time in which the library gives up.
-const PATIENCE: Duration = strongroom::client::CALL_TIMEOUT;
+const PATIENCE: Duration = strongroom_client::CALL_TIMEOUT;
 
 /// The desk at one node.
 pub struct Desk<'a> {

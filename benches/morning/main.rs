@@ -15,8 +15,6 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum, value_parser};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::proto::StatusResponse;
 use strongroom_benches::disk::Disk;
 use strongroom_benches::figures::OURS;
 use strongroom_benches::headline::Headline;
@@ -24,6 +22,8 @@ use strongroom_benches::load::Client as _;
 use strongroom_benches::meter::Meter;
 use strongroom_benches::ours::{EscrowClient, Ours};
 use strongroom_benches::running;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_protocol::proto::StatusResponse;
 use strongroom_testing::{ALL, SOON, program};
 
 /// The allocator of the program, so that the clients are not slower than necessary.

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use strongroom::client::Deposit;
+use strongroom_client::Deposit;
 
 use crate::common::ALL;
 use crate::common::fleet::Rollout;
@@ -21,7 +21,7 @@ const ENROLLING: usize = 16;
 
 /// Takes one device after the other. None has a connection yet.
 #[derive(Clone)]
-struct Devices(Arc<Mutex<Vec<(strongroom::client::Client, Deposit)>>>);
+struct Devices(Arc<Mutex<Vec<(strongroom_client::Client, Deposit)>>>);
 
 /// Enrols `count` new devices, and then lets `at_once` of them escrow at a time.
 pub async fn first_escrows(ours: &Ours, count: u32, at_once: usize) -> Run {

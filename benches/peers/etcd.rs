@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use strongroom::tls::Tls;
-use strongroom::tls::ca::FileNames;
+use strongroom_protocol::tls::Tls;
+use strongroom_protocol::tls::ca::FileNames;
 use tempfile::TempDir;
 use tonic::transport::Channel;
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use strongroom::error::chain;
+use strongroom_util::error::chain;
 use tempfile::TempDir;
 use tokio_postgres::Statement;
 

@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::{Consistency, FindRequest};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::proto::{Consistency, FindRequest};
 
 use crate::common::{ALL, SOON};
 use crate::disk::Disk;
@@ -137,7 +137,7 @@ fn show(what: &str, runs: &[Figures]) {
 
 /// Looks up keys at the replica to which it is connected.
 struct Lookup {
-    client: strongroom::client::Client,
+    client: strongroom_client::Client,
     /// The number of keys, and the next one.
     keys: u64,
     next: u64,
@@ -159,7 +159,7 @@ impl Client for Lookup {
 
 /// Reveals keys. A quorum records each reveal before the key is returned.
 struct Reveal {
-    client: strongroom::client::Client,
+    client: strongroom_client::Client,
     keys: u64,
     next: u64,
 }

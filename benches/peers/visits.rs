@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use strongroom::client::{ClientOptions, EndpointAddress, Preference};
-use strongroom::domain::values::ids::{MachineId, Role};
-use strongroom::tls::{Tls, TlsPaths};
+use strongroom_client::{ClientOptions, EndpointAddress, Preference};
+use strongroom_domain::values::ids::{MachineId, Role};
+use strongroom_protocol::tls::{Tls, TlsPaths};
 
 use crate::common::ALL;
 use crate::load::Client;
@@ -63,11 +63,10 @@ impl Device {
     }
 
     /// A client of the next node, without a connection.
-    fn client(&mut self) -> strongroom::client::Client {
+    fn client(&mut self) -> strongroom_client::Client {
         self.endpoints.rotate_left(1);
         let options = ClientOptions { preference: Preference::AsGiven, ..ClientOptions::default() };
-        strongroom::client::Client::new(self.endpoints.clone(), self.credentials(), options)
-            .expect("a client")
+        strongroom_client::Client::new(self.endpoints.clone(), self.credentials(), options).expect("a client")
     }
 }
 

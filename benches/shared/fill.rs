@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use futures_util::stream;
-use strongroom::client::{BulkAnswer, ClientError, Deposit, MachineNoted};
-use strongroom::domain::machines::inventory::{Description, ImportedMachine};
-use strongroom::domain::machines::reported::words::MachineType;
-use strongroom::domain::values::ids::UserName;
-use strongroom::domain::values::secrets::{SecretKind, bitlocker};
+use strongroom_client::{BulkAnswer, ClientError, Deposit, MachineNoted};
+use strongroom_domain::machines::inventory::{Description, ImportedMachine};
+use strongroom_domain::machines::reported::words::MachineType;
+use strongroom_domain::values::ids::UserName;
+use strongroom_domain::values::secrets::{SecretKind, bitlocker};
 use tokio::task::JoinSet;
 
 use crate::common::{ALL, TestCluster};

@@ -25,7 +25,7 @@ impl Headline {
     /// No figures yet. Without a file, they are not written.
     pub fn new(file: Option<PathBuf>, title: String, hardware: String) -> Self {
         // Checked now, since a run takes minutes.
-        let folder = file.as_ref().and_then(|file| file.parent()).filter(|folder| *folder != "");
+        let folder = file.as_ref().and_then(|file| file.parent()).filter(|folder| !folder.is_empty());
         if let Some(folder) = folder.filter(|folder| !folder.is_dir()) {
             eprintln!("--figures: there is no directory {}", folder.display());
             std::process::exit(2);

@@ -1,6 +1,6 @@
 //! Metrics of a node.
 
-use strongroom::domain::values::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 
 use crate::common::{TestCluster, try_page};
 

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::stream;
-use strongroom::client::{BulkAnswer, ClientError};
-use strongroom::domain::values::ids::{NodeId, Role};
-use strongroom::tls::ca::{Authority, IssueRequest};
+use strongroom_client::{BulkAnswer, ClientError};
+use strongroom_domain::values::ids::{NodeId, Role};
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use tempfile::TempDir;
 
 use crate::common::{ALL, TestCluster};
@@ -94,7 +94,7 @@ impl Ours {
     /// Clients with the credentials of `profile`: the first at the leader, the next ones at the other nodes
     /// in turn. Each knows one node, since an escrow would connect to all that it knows, and a node takes 1,024
     /// connections.
-    pub async fn connections(&self, profile: &str, count: usize) -> Vec<strongroom::client::Client> {
+    pub async fn connections(&self, profile: &str, count: usize) -> Vec<strongroom_client::Client> {
         let leader = self.test.leader().await;
         let others = ALL.into_iter().filter(|node| *node != leader);
         let order: Vec<NodeId> = std::iter::once(leader).chain(others).collect();
@@ -103,7 +103,7 @@ impl Ours {
 }
 
 pub struct EscrowClient {
-    client: strongroom::client::Client,
+    client: strongroom_client::Client,
     escrows: Arc<AtomicU64>,
 }
 

@@ -1,8 +1,8 @@
 //! The writes: an escrow for ours, and a key and a value with as many bytes for the others.
 
 use prost::Message as _;
-use strongroom::client::Deposit;
-use strongroom::proto::EscrowRequest;
+use strongroom_client::Deposit;
+use strongroom_protocol::proto::EscrowRequest;
 use uuid::Uuid;
 
 use crate::common;

@@ -4,9 +4,9 @@ use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use strongroom::error::chain;
-use strongroom::tls::Tls;
-use strongroom::tls::ca::FileNames;
+use strongroom_protocol::tls::Tls;
+use strongroom_protocol::tls::ca::FileNames;
+use strongroom_util::error::chain;
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio_postgres::Config;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom::domain::values::ids::NodeId;
-use strongroom::local_cluster::LocalClusterError;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_local_cluster::LocalClusterError;
 
 use crate::common::{ALL, TestCluster, try_page};
 use crate::metrics::{metric, try_metric};

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::local_cluster::LocalCluster;
-use strongroom::proto::StatusResponse;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_local_cluster::LocalCluster;
+use strongroom_protocol::proto::StatusResponse;
 use tempfile::TempDir;
 
 use crate::common::{self, ALL, SOON, TestCluster};

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use strongroom::client::Client;
-use strongroom::domain::values::ids::{NodeId, Timestamp};
+use strongroom_client::Client;
+use strongroom_domain::values::ids::{NodeId, Timestamp};
 
 use crate::common::{ALL, TestCluster};
 use crate::steady::{Steady, Tally};

@@ -1,6 +1,6 @@
 //! Uploads of compliance reports that are repeated until the cluster has accepted them.
 
-use strongroom::client::{Client, ClientError};
+use strongroom_client::{Client, ClientError};
 
 /// Uploads documents, and returns how often that was repeated. Accepted documents are recognised.
 pub async fn upload(client: &Client, documents: &[String]) -> u64 {

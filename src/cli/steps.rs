@@ -19,7 +19,7 @@ pub(super) async fn run<F: Future<Output = Result<CorrectionStep, ClientError>>>
     let (mut listed, mut count, mut after) = (Vec::new(), 0, String::new());
     loop {
         let is_first = after.is_empty();
-        let CorrectionStep { changes, next } =
+        let CorrectionStep { changes, next, .. } =
             step(after).await.map_err(|error| match Failure::from(error) {
                 failure if is_first || dry_run => failure,
                 failure => unfinished(failure),

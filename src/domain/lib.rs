@@ -10,7 +10,7 @@
 //! | module | what it is for |
 //! |---|---|
 //! | `testing` | a replica in memory, for tests |
-//! | `released` | the released forms and paths of what has grown or moved |
+//! | `released` | the released forms of what has grown |
 //! | [`apply`] | the effect of each command, by the same topics |
 //! | `latest` | today's form of each type that has grown, collected from the topics |
 //! | [`reports`] | lookups, the search, and reports for people |

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use strongroom::store::block::{Block, Packer};
+use strongroom_store::block::{Block, Packer};
 
 /// Rows by their keys.
 pub type RowsOfBlock = BTreeMap<Vec<u8>, Vec<u8>>;

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use serde_json::json;
-use strongroom::client::{Client, Deposit};
-use strongroom::domain::values::ids::{KeyId, MachineId, NodeId, RequestId};
-use strongroom::proto::CreateEnrolmentKeyRequest;
-use strongroom::tls::{DeviceKey, EnrolmentKey};
+use strongroom_client::{Client, Deposit};
+use strongroom_domain::values::ids::{KeyId, MachineId, NodeId, RequestId};
+use strongroom_protocol::proto::CreateEnrolmentKeyRequest;
+use strongroom_protocol::tls::{DeviceKey, EnrolmentKey};
 use uuid::{Builder, Uuid};
 
 use crate::{TestCluster, deposit};

@@ -1,11 +1,11 @@
 //! Checks that a node has every acknowledged key.
 
 use futures_util::StreamExt as _;
-use strongroom::client::{ClientError, Deposit};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::FindRequest;
-use strongroom::secret::Secret;
-use strongroom::signed::receipt::Receipt;
+use strongroom_client::{ClientError, Deposit};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::values::secret::Secret;
+use strongroom_protocol::proto::FindRequest;
+use strongroom_protocol::signed::receipt::Receipt;
 
 use super::TestCluster;
 

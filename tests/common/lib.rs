@@ -32,14 +32,14 @@ use std::process::{Command, Output, Stdio};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use strongroom::client::{Client, Deposit};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{KeyId, NodeId, Role};
-use strongroom::domain::values::secrets::{SecretKind, bitlocker};
-use strongroom::local_cluster::{ClusterPlan, LocalCluster};
-use strongroom::proto::{Consistency, FindRequest, StatusResponse};
-use strongroom::tls::ca::{Authority, IssueRequest};
-use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_client::{Client, Deposit};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{KeyId, NodeId, Role};
+use strongroom_domain::values::secrets::{SecretKind, bitlocker};
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
+use strongroom_protocol::proto::{Consistency, FindRequest, StatusResponse};
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
 use tonic::transport::{Channel, Endpoint, Uri};
 use uuid::Uuid;
 

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use strongroom::client::{Client, ClientError};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::{Consistency, FindRequest};
+use strongroom_client::{Client, ClientError};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::proto::{Consistency, FindRequest};
 use tokio::task::JoinSet;
 
 use super::{Judging, Kept, SOON, TestCluster, deposit, same};

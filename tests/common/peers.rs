@@ -3,19 +3,19 @@
 use std::sync::{Arc, OnceLock};
 
 use futures_util::stream;
-use strongroom::config::{Config, TlsFiles};
-use strongroom::domain::values::ids::{ClusterId, NodeId};
-use strongroom::proto::peer::forwarded_outcome::Outcome;
-use strongroom::proto::peer::{
+use strongroom_config::{Config, TlsFiles};
+use strongroom_domain::values::ids::{ClusterId, NodeId};
+use strongroom_node::raft::Committed;
+use strongroom_node::raft::network::peers::{PeerClient, Peers};
+use strongroom_node::raft::types::Member;
+use strongroom_protocol::proto::peer::forwarded_outcome::Outcome;
+use strongroom_protocol::proto::peer::{
     Announcement, CallBackRequest, DescribeRequest, DigestsRequest, Envelope, FetchSnapshotRequest,
     ForwardedChange, ForwardedCommand, ForwardedRefusal, ProposeManyRequest, ProveCustodyRequest,
     ReadIndexRequest, RelayRequest,
 };
-use strongroom::raft::Committed;
-use strongroom::raft::network::peers::{PeerClient, Peers};
-use strongroom::raft::types::Member;
-use strongroom::store::format;
-use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_store::format;
 use tonic::Status;
 
 use super::TestCluster;

@@ -1,43 +1,43 @@
 //! Compares two states row by row.
 
-use strongroom::domain::access::MachineAccess;
-use strongroom::domain::access::approval::{Approval, Overruled, UsedApproval};
-use strongroom::domain::access::approvals;
-use strongroom::domain::access::disclosure::tallies::{DenialTally, RevealTally};
-use strongroom::domain::access::disclosure::wave::Wave;
-use strongroom::domain::access::enrolment::{DeviceRecord, EnrolmentKeyRecord, UsedCertificates};
-use strongroom::domain::access::invitations::{
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::approvals;
+use strongroom_domain::access::approvals::reveal::{Approval, Overruled, UsedApproval};
+use strongroom_domain::access::credentials::enrolment::{DeviceRecord, EnrolmentKeyRecord, UsedCertificates};
+use strongroom_domain::access::credentials::invitations::{
     InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
 };
-use strongroom::domain::access::names::MachineName;
-use strongroom::domain::access::people::leavers::Disabled;
-use strongroom::domain::access::people::{Person, PersonIndex};
-use strongroom::domain::access::records::control::Control;
-use strongroom::domain::access::records::key_past::KeyPast;
-use strongroom::domain::access::revocation::{ListPart, ListRecord};
-use strongroom::domain::audit::Heads;
-use strongroom::domain::audit::earlier_releases::ReleaseProgress;
-use strongroom::domain::audit::expiry::AuditExpiry;
-use strongroom::domain::audit::journal::ReconciledEntry;
-use strongroom::domain::audit::notify::ReceiverRecord;
-use strongroom::domain::cluster::lineage::Lineage;
-use strongroom::domain::cluster::recipients::OfflineRecipients;
-use strongroom::domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
-use strongroom::domain::command::requests::{RequestRow, RequestSlot};
-use strongroom::domain::compliance::exemption::ExemptionTally;
-use strongroom::domain::compliance::{CompliancePolicyRecord, Exemption};
-use strongroom::domain::keys::sources::{ImportLog, IndexProgress, KeySources, SecretRecord};
-use strongroom::domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
-use strongroom::domain::machines::inventory::InventoryRecord;
-use strongroom::domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
-use strongroom::domain::machines::{MachineRecord, UserMachine};
-use strongroom::domain::policy::PolicyRecord;
-use strongroom::domain::state::features::{FeatureLevelRecord, ReviewRecord};
-use strongroom::domain::state::growth::AddedRow as _;
-use strongroom::domain::state::memory::Memory;
-use strongroom::domain::state::rows::ONLY_ROW;
-use strongroom::domain::state::{Row, Rows};
-use strongroom::domain::{latest, salvage};
+use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord};
+use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
+use strongroom_domain::access::disclosure::wave::Wave;
+use strongroom_domain::access::names::MachineName;
+use strongroom_domain::access::people::leavers::Disabled;
+use strongroom_domain::access::people::{Person, PersonIndex};
+use strongroom_domain::access::records::control::Control;
+use strongroom_domain::access::records::key_past::KeyPast;
+use strongroom_domain::audit::Heads;
+use strongroom_domain::audit::earlier_releases::ReleaseProgress;
+use strongroom_domain::audit::expiry::AuditExpiry;
+use strongroom_domain::audit::journal::ReconciledEntry;
+use strongroom_domain::audit::notify::ReceiverRecord;
+use strongroom_domain::cluster::lineage::Lineage;
+use strongroom_domain::cluster::recipients::OfflineRecipients;
+use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom_domain::command::requests::{RequestRow, RequestSlot};
+use strongroom_domain::compliance::exemption::ExemptionTally;
+use strongroom_domain::compliance::{CompliancePolicyRecord, Exemption};
+use strongroom_domain::keys::sources::{ImportLog, IndexProgress, KeySources, SecretRecord};
+use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
+use strongroom_domain::machines::inventory::InventoryRecord;
+use strongroom_domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
+use strongroom_domain::machines::{MachineRecord, UserMachine};
+use strongroom_domain::policy::PolicyRecord;
+use strongroom_domain::state::features::{FeatureLevelRecord, ReviewRecord};
+use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::memory::Memory;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::{Row, Rows};
+use strongroom_domain::{latest, salvage};
 
 /// How `found`, which counts so many `rows`, differs from `expected`; `None` if every row of every table is the same, none
 /// is missing and none too many.

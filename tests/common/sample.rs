@@ -1,12 +1,12 @@
 //! Sample commands that fill a state.
 
-use strongroom::domain::access::credential::Source;
-use strongroom::domain::cluster::{KeyringRecord, NodeRecord};
-use strongroom::domain::command::{Action, Command, Escrow, Initialize, Reveal};
-use strongroom::domain::values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
-use strongroom::domain::values::sealed::{Fingerprint, Sealed};
-use strongroom::domain::values::secrets::SecretKind;
-use strongroom::raft::types::EncodedCommands;
+use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
+use strongroom_domain::command::{Action, Command, Escrow, Initialize, Reveal};
+use strongroom_domain::values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
+use strongroom_domain::values::sealed::{Fingerprint, Sealed};
+use strongroom_domain::values::secrets::SecretKind;
+use strongroom_node::raft::types::EncodedCommands;
 use uuid::Uuid;
 
 pub fn command(request: u64, role: Role, name: &str, action: Action) -> Command {

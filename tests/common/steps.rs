@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use strongroom::client::ClientError;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::local_cluster::SETTLE_TIMEOUT;
-use strongroom::proto::membership_change::Change;
-use strongroom::proto::replace_member::Replacement;
-use strongroom::proto::{
+use strongroom_client::ClientError;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_local_cluster::SETTLE_TIMEOUT;
+use strongroom_protocol::proto::membership_change::Change;
+use strongroom_protocol::proto::replace_member::Replacement;
+use strongroom_protocol::proto::{
     AddMember, DemoteMember, MembershipChange, NodeStatus, PromoteMember, RemoveMember, ReplaceMember,
     StatusResponse, TransferLeader,
 };

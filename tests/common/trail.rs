@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use strongroom::client::RecoveredKey;
-use strongroom::domain::audit::journal::JournalPlace;
-use strongroom::domain::audit::latest::{AddedEvent, Event};
-use strongroom::domain::audit::{self, AuditEvent, AuditRecord, ChainHead, line};
-use strongroom::domain::reports::lookup::{self, AUDIT_PAGE_MAX};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::{NodeStatus, ReadAuditRequest, StatusResponse};
-use strongroom::raft::storage::{Storage, StorageOptions};
-use strongroom::store::directory::DataDir;
+use strongroom_client::RecoveredKey;
+use strongroom_domain::audit::journal::JournalPlace;
+use strongroom_domain::audit::latest::{AddedEvent, Event};
+use strongroom_domain::audit::{self, AuditEvent, AuditRecord, ChainHead, line};
+use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_node::raft::storage::{Storage, StorageOptions};
+use strongroom_protocol::proto::{NodeStatus, ReadAuditRequest, StatusResponse};
+use strongroom_store::directory::DataDir;
 
 use super::{Judging, TestCluster};
 

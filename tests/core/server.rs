@@ -5,20 +5,20 @@ use common::peers::propose;
 use common::*;
 use futures_util::stream;
 use hyper_util::rt::TokioIo;
-use strongroom::config::Config;
-use strongroom::domain::access::credential::Source;
-use strongroom::domain::command::{Action, Command, Reveal};
-use strongroom::domain::values::ids::{KeyId, NodeId, RequestId, Role, Timestamp};
-use strongroom::local_cluster::{ClusterPlan, LocalCluster};
-use strongroom::proto::peer::{
+use strongroom_config::Config;
+use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::command::{Action, Command, Reveal};
+use strongroom_domain::values::ids::{KeyId, NodeId, RequestId, Role, Timestamp};
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
+use strongroom_node::raft::network::peers::{PeerClient, Peers};
+use strongroom_node::raft::types::Member;
+use strongroom_node::server::{Server, ServerError, StopSignals, initialize};
+use strongroom_protocol::proto::peer::{
     DescribeRequest, Envelope, ForwardedChange, ProveCustodyRequest, ReadIndexRequest,
 };
-use strongroom::raft::network::peers::{PeerClient, Peers};
-use strongroom::raft::types::Member;
-use strongroom::server::{Server, ServerError, StopSignals, initialize};
-use strongroom::store::format;
-use strongroom::tls::ca::{Authority, IssueRequest};
-use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_store::format;
 use strongroom_testing as common;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -52,7 +52,7 @@ impl Fixture {
         let cluster = LocalCluster::open_or_create(dir.path(), &plan, program()).expect("a layout");
         let config = cluster.layout().node(1).expect("a node").config_path();
         let config = Config::load(&config).expect("a configuration");
-        let (_, recipient) = strongroom::seal::offline_identity();
+        let (_, recipient) = strongroom_node::seal::offline_identity();
         initialize(&config, recipient).await.expect("a cluster");
         let authority = Authority::open(&cluster.layout().authority()).expect("the cluster's CA");
         Self { cluster, config, authority, dir }

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::Duration;
 
-use strongroom::domain::values::ids::Role;
-use strongroom::tls::ca::{Authority, IssueRequest, Selector, Validity};
+use strongroom_domain::values::ids::Role;
+use strongroom_protocol::tls::ca::{Authority, IssueRequest, Selector, Validity};
 
 use crate::common::*;
 
@@ -153,11 +153,14 @@ async fn peers_only(access: &Access) {
     let node = layout.node(1).expect("a node");
     let peer: SocketAddr = node.peer_address().parse().expect("an address");
     TcpStream::connect(peer).expect("the port is open");
-    let tls = strongroom::tls::Tls::load(strongroom::tls::TlsPaths::profile(&access.named("operator")))
-        .expect("loaded");
-    let peers = strongroom::raft::network::peers::Peers::new(tls, std::sync::Arc::default());
-    let mut client = peers.stranger(&node.peer_address(), strongroom::tls::ExpectedPeer::Node(1));
-    let status = client.describe(strongroom::proto::peer::DescribeRequest {}).await.expect_err("not a node");
+    let tls = strongroom_protocol::tls::Tls::load(strongroom_protocol::tls::TlsPaths::profile(
+        &access.named("operator"),
+    ))
+    .expect("loaded");
+    let peers = strongroom_node::raft::network::peers::Peers::new(tls, std::sync::Arc::default());
+    let mut client = peers.stranger(&node.peer_address(), strongroom_protocol::tls::ExpectedPeer::Node(1));
+    let status =
+        client.describe(strongroom_protocol::proto::peer::DescribeRequest {}).await.expect_err("not a node");
     // The connection is closed before it has asked anything: the error is of this end's making.
     assert!(std::error::Error::source(&status).is_some(), "{status}");
 }

@@ -8,7 +8,7 @@ use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::process::Command;
 use std::time::Duration;
 
-use strongroom::local_cluster::ClusterPlan;
+use strongroom_local_cluster::ClusterPlan;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 

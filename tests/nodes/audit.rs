@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use serde_json::Value;
-use strongroom::client::Client;
-use strongroom::domain::audit::line;
-use strongroom::domain::values::ids::{KeyId, NodeId};
+use strongroom_client::Client;
+use strongroom_domain::audit::line;
+use strongroom_domain::values::ids::{KeyId, NodeId};
 
 use crate::common::*;
 
@@ -30,7 +30,7 @@ impl Desk {
         desk.reveal(3).await;
         let denied = desk.client("helpdesk").recover(desk.keys[0], "curious", None).await;
         denied.expect_err("the user is not named");
-        let other = strongroom::client::Deposit { key_id: Some(desk.keys[0]), ..deposit(9) };
+        let other = strongroom_client::Deposit { key_id: Some(desk.keys[0]), ..deposit(9) };
         importer.escrow(&other).await.expect_err("another key has that id");
         desk
     }

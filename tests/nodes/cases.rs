@@ -21,8 +21,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use strongroom::domain::values::ids::Role;
-use strongroom::tls::ca::{Authority, IssueRequest};
+use strongroom_domain::values::ids::Role;
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use uuid::Uuid;
 
 use crate::common::*;

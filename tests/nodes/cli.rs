@@ -8,8 +8,8 @@ use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 
 use serde_json::Value;
-use strongroom::client::CALL_TIMEOUT;
-use strongroom::mutation::{self, Mutation};
+use strongroom_client::CALL_TIMEOUT;
+use strongroom_domain::mutation::{self, Mutation};
 use tempfile::TempDir;
 
 use crate::common::{program, without_settings};

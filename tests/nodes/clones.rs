@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use strongroom::client::ClientError;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::local_cluster::NodePlan;
-use strongroom::proto::StatusResponse;
+use strongroom_client::ClientError;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_local_cluster::NodePlan;
+use strongroom_protocol::proto::StatusResponse;
 
 use crate::backup::done;
 use crate::common::steps::{escrow, escrow_at_once, peer, repeat, wait_for_feature_level};

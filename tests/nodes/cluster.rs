@@ -5,13 +5,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use strongroom::domain::state::memory::Memory;
-use strongroom::domain::values::ids::{NodeId, Role};
-use strongroom::proto::{Consistency, NodeStatus};
-use strongroom::raft::storage::{Storage, StorageOptions};
-use strongroom::store::directory::DataDir;
-use strongroom::store::format::{self, Payload};
-use strongroom::tls::ca::{Authority, FileNames, IssueRequest};
+use strongroom_domain::state::memory::Memory;
+use strongroom_domain::values::ids::{NodeId, Role};
+use strongroom_node::raft::storage::{Storage, StorageOptions};
+use strongroom_protocol::proto::{Consistency, NodeStatus};
+use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest};
+use strongroom_store::directory::DataDir;
+use strongroom_store::format::{self, Payload};
 
 use crate::common::steps::signal;
 use crate::common::*;
@@ -145,7 +145,7 @@ async fn a_node_down_past_the_purge_catches_up_by_snapshot() {
     test.cluster.kill(away).await.expect("killed");
 
     let load = Load::start(&test, 16);
-    let purged_past = |status: &strongroom::proto::StatusResponse| {
+    let purged_past = |status: &strongroom_protocol::proto::StatusResponse| {
         status.nodes.iter().filter(|node| node.id != away).all(|node| node.purged > had)
     };
     let others: Vec<_> = ALL.into_iter().filter(|id| *id != away).collect();
@@ -292,7 +292,7 @@ async fn a_cluster_restarted_one_by_one_keeps_serving_and_agrees() {
         load.progress(20).await;
         assert!(test.cluster.stop(node).await.expect("stopped"), "it ends by itself");
         test.cluster.start(node).await.expect("comes back");
-        let all_back = |status: &strongroom::proto::StatusResponse| {
+        let all_back = |status: &strongroom_protocol::proto::StatusResponse| {
             status.leader.is_some() && status.nodes.iter().all(|node| node.reachable && node.applied > 0)
         };
         test.cluster.wait_for("the node's return", SOON, &ALL, all_back).await.expect("back");

@@ -5,12 +5,12 @@ use std::process::{Command, Output};
 use std::time::Instant;
 
 use serde_json::{Value, json};
-use strongroom::client::{BulkAnswer, ClientError, Deposit, ExemptionDecision};
-use strongroom::domain::compliance::Requirements;
-use strongroom::domain::machines::reported::words::Protector;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{NodeId, Timestamp};
-use strongroom::proto::ReportRequest;
+use strongroom_client::{BulkAnswer, ClientError, Deposit, ExemptionDecision};
+use strongroom_domain::compliance::Requirements;
+use strongroom_domain::machines::reported::words::Protector;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_protocol::proto::ReportRequest;
 
 use crate::common::*;
 
@@ -20,7 +20,7 @@ const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
 
 /// So many milliseconds from now, as it is written.
 fn from_now(ms: i64) -> String {
-    Timestamp(strongroom::raft::now().0.saturating_add_signed(ms)).to_string()
+    Timestamp(strongroom_node::raft::now().0.saturating_add_signed(ms)).to_string()
 }
 
 /// An hour ago.
@@ -31,8 +31,9 @@ fn before() -> String {
 /// Three voters that know of compliance.
 async fn cluster() -> TestCluster {
     let test = three_nodes().await;
-    let allowed =
-        |status: &strongroom::proto::StatusResponse| status.feature_level >= FeatureLevel::COMPLIANCE.0;
+    let allowed = |status: &strongroom_protocol::proto::StatusResponse| {
+        status.feature_level >= FeatureLevel::COMPLIANCE.0
+    };
     test.cluster.wait_for("the feature level", SOON, &ALL, allowed).await.expect("raised");
     test
 }
@@ -488,8 +489,9 @@ fn wrong_input_is_refused_by_the_path_of_the_field() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_is_told_the_requirements_by_which_reports_judge_it() {
     let test = one_node().await;
-    let raised =
-        |status: &strongroom::proto::StatusResponse| status.feature_level >= FeatureLevel::VERSION_0_2.0;
+    let raised = |status: &strongroom_protocol::proto::StatusResponse| {
+        status.feature_level >= FeatureLevel::VERSION_0_2.0
+    };
     test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
     let [agent, officer, desk] = ["agent-PC-0001", "officer", "helpdesk"].map(|name| test.client(name, &[1]));
     let run = |profile, arguments: &[&str]| done_json(test.strongroom(profile, &[1], arguments));

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom::config::AgentSettings;
+use strongroom_config::AgentSettings;
 use tempfile::TempDir;
 
 use crate::common::{needs, program, without_settings};

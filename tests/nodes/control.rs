@@ -5,12 +5,12 @@ use std::fs;
 use std::process::Output;
 
 use serde_json::Value;
-use strongroom::domain::access::disclosure::DENIALS_PER_HOUR_MAX;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::local_cluster::ClusterPlan;
-use strongroom::proto::StatusResponse;
-use strongroom::seal::NodeKey;
+use strongroom_domain::access::disclosure::DENIALS_PER_HOUR_MAX;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_local_cluster::ClusterPlan;
+use strongroom_node::seal::NodeKey;
+use strongroom_protocol::proto::StatusResponse;
 use uuid::Uuid;
 
 use crate::common::steps::{done, escrow, peer, refused};
@@ -331,13 +331,15 @@ async fn root_on_a_node_does_the_work_of_an_operator_at_that_node_and_nothing_el
     let test = three_nodes().await;
     escrow(&test, &ALL, 1, 2).await;
     let node = |id| test.cluster.layout().node(id).unwrap();
-    let config = |id| strongroom::config::Config::load(&node(id).config_path()).unwrap();
+    let config = |id| strongroom_config::Config::load(&node(id).config_path()).unwrap();
     let root_at = |id| {
-        let (endpoint, tls) =
-            (config(id).advertise.api.parse().unwrap(), strongroom::server::load_tls(&config(1)).unwrap());
-        strongroom::client::Client::new(vec![endpoint], tls, Default::default()).unwrap()
+        let (endpoint, tls) = (
+            config(id).advertise.api.parse().unwrap(),
+            strongroom_node::server::load_tls(&config(1)).unwrap(),
+        );
+        strongroom_client::Client::new(vec![endpoint], tls, Default::default()).unwrap()
     };
-    let is_denied = |error| matches!(error, strongroom::client::ClientError::Denied(_));
+    let is_denied = |error| matches!(error, strongroom_client::ClientError::Denied(_));
     root_at(1).rotate_data_key().await.unwrap();
     assert!(is_denied(root_at(2).rotate_data_key().await.unwrap_err()));
     assert!(is_denied(root_at(1).recover(key(1), "curious", None).await.unwrap_err()));

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::process::Output;
 
 use serde_json::Value;
-use strongroom::client::Deposit;
+use strongroom_client::Deposit;
 
 use crate::common::*;
 

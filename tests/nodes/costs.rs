@@ -7,9 +7,9 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
-use strongroom::client::{Client, QuietRound};
-use strongroom::domain::latest::AgentReport;
-use strongroom::domain::values::ids::Timestamp;
+use strongroom_client::{Client, QuietRound};
+use strongroom_domain::latest::AgentReport;
+use strongroom_domain::values::ids::Timestamp;
 
 use crate::common::fleet::{Rollout, intune_export, key_of, table};
 use crate::common::*;

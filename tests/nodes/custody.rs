@@ -3,12 +3,12 @@
 
 use futures_util::StreamExt as _;
 use serde_json::Value;
-use strongroom::client::Deposit;
-use strongroom::domain::access::credential::Source;
-use strongroom::domain::command::{Action, Command, Escrow, Reply};
-use strongroom::domain::values::ids::{KeyId, NodeId, RequestId, Timestamp};
-use strongroom::domain::values::sealed::{Fingerprint, Sealed};
-use strongroom::proto::NodeStatus;
+use strongroom_client::Deposit;
+use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::command::{Action, Command, Escrow, Reply};
+use strongroom_domain::values::ids::{KeyId, NodeId, RequestId, Timestamp};
+use strongroom_domain::values::sealed::{Fingerprint, Sealed};
+use strongroom_protocol::proto::NodeStatus;
 use uuid::Uuid;
 
 use crate::common::peers::{caller_as, propose};

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use strongroom::config::{Config, Loaded, Overrides};
-use strongroom::local_cluster::{ClusterPlan, LocalCluster};
+use strongroom_config::{Config, Loaded, Overrides};
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::common::{SOON, plan, program, skip};
@@ -71,7 +71,7 @@ fn assert_one_cluster(nodes: &[Config]) {
 /// replaced while the node runs.
 fn is_told_of_revocations(node: &Config) -> bool {
     let list = node.tls.crl.as_deref();
-    list.is_some_and(|list| list == node.tls.ca.with_file_name(strongroom::tls::ca::CRL_FILE))
+    list.is_some_and(|list| list == node.tls.ca.with_file_name(strongroom_protocol::tls::ca::CRL_FILE))
 }
 
 #[test]
@@ -398,8 +398,8 @@ async fn a_starting_node_extends_its_timeout_while_it_makes_progress() {
     let cluster = LocalCluster::open_or_create(dir.path(), &plan, program()).unwrap();
     let path = cluster.layout().node(1).unwrap().config_path();
     let data_dir = Config::load(&path).unwrap().data_dir;
-    let (_, recipient) = strongroom::seal::offline_identity();
-    strongroom::server::initialize(&Config::load(&path).unwrap(), recipient).await.unwrap();
+    let (_, recipient) = strongroom_node::seal::offline_identity();
+    strongroom_node::server::initialize(&Config::load(&path).unwrap(), recipient).await.unwrap();
     let blocks = data_dir.join("quarantine.json");
     rustix::fs::mkfifoat(rustix::fs::CWD, &blocks, rustix::fs::Mode::from_raw_mode(0o600)).unwrap();
 

@@ -4,9 +4,9 @@
 use std::process::{Command, Output};
 
 use serde_json::{Value, json};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::proto::StatusResponse;
 use strongroom_directory::mock::{BASE, Controller, Object, PASSWORD, sid};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_protocol::proto::StatusResponse;
 
 use crate::common::trail::settled_audit_after;
 use crate::common::*;

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use hyper_util::rt::TokioIo;
 use rustix::process::{Pid, Signal, kill_process};
-use strongroom::config::Config;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::local_cluster::{ClusterPlan, LocalCluster};
-use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_config::Config;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
+use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
 use tokio::net::TcpStream;
 use tonic::transport::Endpoint;
 use tonic_reflection::pb::v1::ServerReflectionRequest;
@@ -74,8 +74,8 @@ impl Alone {
         let cluster = LocalCluster::open_or_create(dir.path(), &plan, program()).expect("a layout");
         let path = cluster.layout().node(1).expect("a node").config_path();
         let config = Config::load(&path).expect("a configuration");
-        let (_, recipient) = strongroom::seal::offline_identity();
-        strongroom::server::initialize(&config, recipient).await.expect("a cluster");
+        let (_, recipient) = strongroom_node::seal::offline_identity();
+        strongroom_node::server::initialize(&config, recipient).await.expect("a cluster");
         let mut command = Command::new(program());
         command.arg("server").arg("--config").arg(path).envs(environment.iter().copied());
         let log = File::create(dir.path().join(LOG)).expect("a file");

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
-use strongroom::agent::bitlocker::Cluster as _;
-use strongroom::agent::{Agent, AgentError, AgentErrorKind, KeyStanding, Uplink};
-use strongroom::client::CALL_TIMEOUT;
-use strongroom::config::AgentSettings;
-use strongroom::domain::machines::reported::MachineReport;
-use strongroom::domain::values::ids::Role;
-use strongroom::domain::values::secrets::luks;
-use strongroom::tls::ca::{Authority, IssueRequest};
+use strongroom_agent::bitlocker::Cluster as _;
+use strongroom_agent::{Agent, AgentError, AgentErrorKind, KeyStanding, Uplink};
+use strongroom_client::CALL_TIMEOUT;
+use strongroom_config::AgentSettings;
+use strongroom_domain::machines::reported::MachineReport;
+use strongroom_domain::values::ids::Role;
+use strongroom_domain::values::secrets::luks;
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use strongroom::client::Deposit;
-use strongroom::domain::keys::KeyRecord;
-use strongroom::domain::state::Row;
-use strongroom::domain::values::ids::{KeyId, NodeId};
-use strongroom::proto::{Consistency, FindRequest, NodeStatus, StatusResponse};
-use strongroom::secret::Secret;
-use strongroom::store::applied::Applied;
-use strongroom::store::format;
+use strongroom_client::Deposit;
+use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::state::Row;
+use strongroom_domain::values::ids::{KeyId, NodeId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_protocol::proto::{Consistency, FindRequest, NodeStatus, StatusResponse};
+use strongroom_store::applied::Applied;
+use strongroom_store::format;
 
 use crate::common::*;
 

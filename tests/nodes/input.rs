@@ -3,10 +3,10 @@
 
 use std::process::Command;
 
-use strongroom::proto::cluster_service_client::ClusterServiceClient;
-use strongroom::proto::escrow_service_client::EscrowServiceClient;
-use strongroom::proto::recovery_service_client::RecoveryServiceClient;
-use strongroom::proto::{
+use strongroom_protocol::proto::cluster_service_client::ClusterServiceClient;
+use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
+use strongroom_protocol::proto::recovery_service_client::RecoveryServiceClient;
+use strongroom_protocol::proto::{
     AddMember, CustodyRequest, EscrowRequest, FindRequest, MembershipChange, RecoverRequest,
     membership_change,
 };

@@ -7,9 +7,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::StatusResponse;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::proto::StatusResponse;
 
 use crate::common::steps::{done, escrow, refused};
 use crate::common::trail::all_on_record;

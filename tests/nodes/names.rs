@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use strongroom::client::Deposit;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::MachineId;
-use strongroom::proto::{FindRequest, ReadAuditRequest};
+use strongroom_client::Deposit;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::MachineId;
+use strongroom_protocol::proto::{FindRequest, ReadAuditRequest};
 
 use crate::common::*;
 

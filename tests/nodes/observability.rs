@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom::domain::values::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -297,7 +297,7 @@ fn assert_labels_exist(scrapes: &[Scrape]) {
 /// The rules' thresholds for what expires are those of logs, `status` and `--check`.
 #[test]
 fn alerts_call_a_certificate_urgent_when_the_nodes_do() {
-    use strongroom::tls;
+    use strongroom_protocol::tls;
 
     const DAY: u64 = 86_400;
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("cluster/observability/alerts.yml");

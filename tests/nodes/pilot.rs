@@ -4,13 +4,13 @@ use std::process::Output;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use strongroom::client::{ClientError, Deposit};
-use strongroom::domain::machines::reported::DeviceError;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{MachineId, NodeId};
-use strongroom::proto::{Consistency, StatusResponse};
-use strongroom::raft::now;
+use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::latest::{AgentReport, HardwareTest, MayChange};
+use strongroom_domain::machines::reported::DeviceError;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{MachineId, NodeId};
+use strongroom_node::raft::now;
+use strongroom_protocol::proto::{Consistency, StatusResponse};
 
 use crate::common::network::{Cut, three_nodes_on_a_network};
 use crate::common::*;

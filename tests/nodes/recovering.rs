@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use strongroom::domain::audit::{AuditEvent, ChainHead};
-use strongroom::domain::values::ids::{KeyId, NodeId};
-use strongroom::proto::{FindRequest, StatusResponse};
+use strongroom_domain::audit::{AuditEvent, ChainHead};
+use strongroom_domain::values::ids::{KeyId, NodeId};
+use strongroom_protocol::proto::{FindRequest, StatusResponse};
 
 use crate::common::steps::escrow;
 use crate::common::*;

@@ -7,16 +7,16 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use strongroom::client::{Client, ClientError, Deposit, Report};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{NodeId, Timestamp};
-use strongroom::proto::compliance_service_client::ComplianceServiceClient;
-use strongroom::proto::{
+use strongroom_client::{Client, ClientError, Deposit, Report};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_node::service::compliance::UPLOADERS_MAX;
+use strongroom_node::service::report::REPORTS_MAX;
+use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
+use strongroom_protocol::proto::{
     Consistency, GetComplianceRequest, PutManyRequest, PutManyResponse, ReportHeader, ReportRequest,
     ReportRow, StatusResponse, UploadOutcome,
 };
-use strongroom::service::compliance::UPLOADERS_MAX;
-use strongroom::service::report::REPORTS_MAX;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
@@ -53,7 +53,7 @@ fn document(n: u64, at: Timestamp) -> String {
 }
 
 fn documents(count: u64) -> Vec<String> {
-    let at = strongroom::raft::now();
+    let at = strongroom_node::raft::now();
     (1..=count).map(|n| document(n, at)).collect()
 }
 
@@ -83,7 +83,7 @@ fn details() -> ReportRequest {
 
 /// A report with a time takes a pass, which needs files.
 fn by_a_pass() -> ReportRequest {
-    ReportRequest { at_ms: Some(strongroom::raft::now().0), ..details() }
+    ReportRequest { at_ms: Some(strongroom_node::raft::now().0), ..details() }
 }
 
 /// How many rows are left of a report, which ends with its totals.
@@ -330,7 +330,7 @@ async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
     let outcomes = test.client("importer", &[1]).put_compliance_many(&documents).await;
     assert_all_taken(&outcomes.expect("in its place"), 1);
     // No device can take them: it has one machine to speak of.
-    let own = document(1, strongroom::raft::now()).replace("PC-00001", "PC-0001");
+    let own = document(1, strongroom_node::raft::now()).replace("PC-00001", "PC-0001");
     let agent = test.client("agent-PC-0001", &ALL);
     let denied = agent.put_compliance_many(std::slice::from_ref(&own)).await;
     assert!(matches!(denied, Err(ClientError::Denied(_))), "{denied:?}");

@@ -7,15 +7,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom::client::{Client, ClientError, Deposit};
-use strongroom::domain::audit::{self, AuditEvent};
-use strongroom::domain::reports::lookup;
-use strongroom::domain::values::ids::{ClusterId, NodeId};
-use strongroom::local_cluster::{ClusterPlan, LocalCluster};
-use strongroom::proto::StatusResponse;
-use strongroom::raft::storage::{Storage, StorageOptions};
-use strongroom::signed::receipt::Receipt;
-use strongroom::store::directory::DataDir;
+use strongroom_client::{Client, ClientError, Deposit};
+use strongroom_domain::audit::{self, AuditEvent};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{ClusterId, NodeId};
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
+use strongroom_node::raft::storage::{Storage, StorageOptions};
+use strongroom_protocol::proto::StatusResponse;
+use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_store::directory::DataDir;
 
 use crate::common::peers::{caller_of, every_peer_call};
 use crate::common::*;

@@ -4,8 +4,8 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::proto::StatusResponse;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_protocol::proto::StatusResponse;
 
 use crate::backup::{RESTORE, done, lose_all, refused};
 use crate::common::*;

@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
-use strongroom::client::{ClientError, Deposit};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{KeyId, MachineId, NodeId, Role};
-use strongroom::domain::values::secrets::bitlocker;
-use strongroom::proto::{FindRequest, Key};
-use strongroom::secret::Secret;
-use strongroom::tls::ca::{Authority, IssueRequest};
+use strongroom_client::{ClientError, Deposit};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{KeyId, MachineId, NodeId, Role};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::bitlocker;
+use strongroom_protocol::proto::{FindRequest, Key};
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 
 use crate::common::*;
 
@@ -36,7 +36,7 @@ fn password(n: u16, pending: bool) -> Deposit {
 
 async fn desk_cluster() -> TestCluster {
     let test = three_nodes().await;
-    let allowed = |status: &strongroom::proto::StatusResponse| {
+    let allowed = |status: &strongroom_protocol::proto::StatusResponse| {
         status.feature_level >= FeatureLevel::DESK.0 && status.leader.is_some()
     };
     test.cluster.wait_for("the feature level", SOON, &ALL, allowed).await.expect("raised by itself");
@@ -319,7 +319,7 @@ async fn without_a_quorum_keys_in_every_state_are_shown_with_receipts() {
     agent.confirm_key(&machine(), second).await.expect("confirmed");
     let third = agent.escrow(&password(3, true)).await.expect("kept").key_id;
     test.client("officer", &ALL).rotate_keyring().await.expect("rotated");
-    let resealed = |status: &strongroom::proto::StatusResponse| {
+    let resealed = |status: &strongroom_protocol::proto::StatusResponse| {
         status.keyring.as_ref().is_some_and(|keyring| !keyring.has_old_data_keys)
     };
     test.cluster.wait_for("all sealed anew", SOON, &ALL, resealed).await.expect("in the background");
@@ -354,7 +354,7 @@ async fn without_a_quorum_keys_in_every_state_are_shown_with_receipts() {
     for node in &others {
         test.cluster.start(*node).await.expect("comes back");
     }
-    let empty = |status: &strongroom::proto::StatusResponse| {
+    let empty = |status: &strongroom_protocol::proto::StatusResponse| {
         status.leader.is_some()
             && status.nodes.iter().all(|node| node.reachable && node.journal_own + node.journal_told == 0)
     };

@@ -4,15 +4,15 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom::client::Deposit;
-use strongroom::domain::apply::SALVAGED_PER_ENTRY_MAX;
-use strongroom::domain::audit::{AuditEvent, ChainHead};
-use strongroom::local_cluster::ClusterPlan;
-use strongroom::proto::escrow_service_client::EscrowServiceClient;
-use strongroom::proto::salvage_answer::Answer;
-use strongroom::proto::{EscrowRequest, KeptKey, LostKey, SalvageRequest};
-use strongroom::secret::Secret;
-use strongroom::server::offline::OfflineDisk;
+use strongroom_client::Deposit;
+use strongroom_domain::apply::SALVAGED_PER_ENTRY_MAX;
+use strongroom_domain::audit::{AuditEvent, ChainHead};
+use strongroom_domain::values::secret::Secret;
+use strongroom_local_cluster::ClusterPlan;
+use strongroom_node::server::offline::OfflineDisk;
+use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
+use strongroom_protocol::proto::salvage_answer::Answer;
+use strongroom_protocol::proto::{EscrowRequest, KeptKey, LostKey, SalvageRequest};
 use tonic::Code;
 
 use crate::common::steps::{done, escrow, refused};
@@ -200,7 +200,8 @@ fn offered(n: u64, fingerprint: Vec<u8>) -> LostKey {
 async fn a_node_takes_back_no_secret_that_the_cluster_never_had() {
     let mut test = one_node().await;
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
-    let identity = strongroom::seal::NodeKey::load(&test.cluster.layout().offline_identity()).expect("read");
+    let identity =
+        strongroom_node::seal::NodeKey::load(&test.cluster.layout().offline_identity()).expect("read");
     let copy = OfflineDisk::open(&data(&test, 1), identity.into());
     let mark = copy.expect("it opens").mark().to_vec();
     test.cluster.start(1).await.expect("it starts");

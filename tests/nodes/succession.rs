@@ -2,24 +2,24 @@
 
 use std::fs;
 
-use strongroom::backup::{Backup, BackupContents};
-use strongroom::client::ClientError;
-use strongroom::domain::access::credential::Source;
-use strongroom::domain::apply::unapplied::Unapplied;
-use strongroom::domain::audit::ChainHead;
-use strongroom::domain::command::{Action, Command, Escrow};
-use strongroom::domain::keys::KeyState;
-use strongroom::domain::state::LogPosition;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
-use strongroom::domain::values::sealed::{Fingerprint, Sealed};
-use strongroom::domain::values::secrets::SecretKind;
-use strongroom::local_cluster::ClusterPlan;
-use strongroom::proto::ClusterOrigin;
-use strongroom::proto::peer::{HandOverRequest, Introduction};
-use strongroom::proto::{ClusterFork, FindRequest, StatusResponse};
-use strongroom::seal::{Keyring, NodeKey};
-use strongroom::store::format;
+use strongroom_client::ClientError;
+use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::command::{Action, Command, Escrow};
+use strongroom_domain::keys::KeyState;
+use strongroom_domain::state::LogPosition;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
+use strongroom_domain::values::sealed::{Fingerprint, Sealed};
+use strongroom_domain::values::secrets::SecretKind;
+use strongroom_local_cluster::ClusterPlan;
+use strongroom_node::backup::{Backup, BackupContents};
+use strongroom_node::seal::{Keyring, NodeKey};
+use strongroom_protocol::proto::ClusterOrigin;
+use strongroom_protocol::proto::peer::{HandOverRequest, Introduction};
+use strongroom_protocol::proto::{ClusterFork, FindRequest, StatusResponse};
+use strongroom_store::format;
 use uuid::Uuid;
 
 use crate::agent::device::{Device, KEY_FILE};
@@ -195,7 +195,7 @@ async fn production(spare: u64) -> (TestCluster, Network, Vec<Kept>) {
 
 fn peer_address(test: &TestCluster, node: NodeId) -> String {
     let path = test.cluster.layout().node(node).expect("a node").config_path();
-    strongroom::config::Config::load(&path).expect("its settings").advertise.peer
+    strongroom_config::Config::load(&path).expect("its settings").advertise.peer
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use prost::Message as _;
-use strongroom::client::{ClientError, Deposit};
-use strongroom::domain::access::changes::AccessAction;
-use strongroom::domain::access::credential::{Source, Subject};
-use strongroom::domain::audit::{AuditEvent, ChainHead};
-use strongroom::domain::command::{Action, Command};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{Identity, NodeId, RequestId, Role};
-use strongroom::local_cluster::ClusterPlan;
-use strongroom::proto::RecoverRequest;
-use strongroom::proto::peer::RelayRequest;
-use strongroom::proto::peer::relay_request::Question;
-use strongroom::proto::peer::relay_response::Answer;
-use strongroom::seal::NodeKey;
-use strongroom::secret::Secret;
-use strongroom::store::format;
+use strongroom_client::{ClientError, Deposit};
+use strongroom_domain::access::changes::AccessAction;
+use strongroom_domain::access::credentials::source::{Source, Subject};
+use strongroom_domain::audit::{AuditEvent, ChainHead};
+use strongroom_domain::command::{Action, Command};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{Identity, NodeId, RequestId, Role};
+use strongroom_domain::values::secret::Secret;
+use strongroom_local_cluster::ClusterPlan;
+use strongroom_node::seal::NodeKey;
+use strongroom_protocol::proto::RecoverRequest;
+use strongroom_protocol::proto::peer::RelayRequest;
+use strongroom_protocol::proto::peer::relay_request::Question;
+use strongroom_protocol::proto::peer::relay_response::Answer;
+use strongroom_store::format;
 use uuid::Uuid;
 
 use crate::common::trail::*;
@@ -148,7 +148,7 @@ async fn a_peer_gets_a_key_only_sealed_and_only_for_the_account_that_has_the_nam
         let action = Action::Access(AccessAction::SignIn(user_name.parse().expect("a user"), Vec::new()));
         let (request, by) = (RequestId(Uuid::new_v4()), user(name));
         let sign_in =
-            Command { request, at: strongroom::service::now(), by, source: source(account), action };
+            Command { request, at: strongroom_node::service::now(), by, source: source(account), action };
         peers::propose(&mut peer, format::encode(&sign_in)).await.expect("bound");
     }
     let mut ask = async |account| {

@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use strongroom::client::Deposit;
-use strongroom::domain::access::credential::Source;
-use strongroom::domain::command::{Action, Command as Entry};
-use strongroom::domain::state::LogPosition;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{NodeId, RequestId, Timestamp};
-use strongroom::proto::StatusResponse;
-use strongroom::raft::storage::{Storage, StorageOptions};
-use strongroom::signed::receipt::Receipt;
-use strongroom::store::directory::{DIRECTORY_FORMAT, DataDir};
-use strongroom::store::format::{self, Payload, VERSION};
+use strongroom_client::Deposit;
+use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::command::{Action, Command as Entry};
+use strongroom_domain::state::LogPosition;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{NodeId, RequestId, Timestamp};
+use strongroom_node::raft::storage::{Storage, StorageOptions};
+use strongroom_protocol::proto::StatusResponse;
+use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_store::directory::{DIRECTORY_FORMAT, DataDir};
+use strongroom_store::format::{self, Payload, VERSION};
 
 use crate::common::*;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Output;
 
-use strongroom::client::Deposit;
+use strongroom_client::Deposit;
 
 use crate::common::steps::{done, refused};
 use crate::common::*;

@@ -8,21 +8,21 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use strongroom::client::{Client, ClientError, RecoveredKey};
-use strongroom::domain::access::credential::Source;
-use strongroom::domain::audit::journal::degraded::PendingEntries;
-use strongroom::domain::audit::journal::{DegradedReveal, JournalEvent, JournalPlace, Knowledge};
-use strongroom::domain::audit::{AuditEvent, AuditRecord, ChainHead};
-use strongroom::domain::state::LogPosition;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{NodeId, RequestId, Timestamp};
-use strongroom::proto::membership_change::Change;
-use strongroom::proto::replace_member::Replacement;
-use strongroom::proto::{
+use strongroom_client::{Client, ClientError, RecoveredKey};
+use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::audit::journal::degraded::PendingEntries;
+use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, JournalPlace, Knowledge};
+use strongroom_domain::audit::{AuditEvent, AuditRecord, ChainHead};
+use strongroom_domain::state::LogPosition;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{NodeId, RequestId, Timestamp};
+use strongroom_protocol::proto::membership_change::Change;
+use strongroom_protocol::proto::replace_member::Replacement;
+use strongroom_protocol::proto::{
     Consistency, FindRequest, MembershipChange, RemoveMember, ReplaceMember, StatusResponse,
 };
-use strongroom::store::journal::{Journal, JournalError};
-use strongroom::store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
+use strongroom_store::journal::{Journal, JournalError};
+use strongroom_store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
 
 use crate::common::steps::signal;
 use crate::common::trail::*;
@@ -566,8 +566,8 @@ async fn an_approval_at_a_lone_survivor_is_used_and_audited_once() {
 /// Five voters, which have keys 1 and 2.
 async fn five_nodes() -> TestCluster {
     let dir = tempfile::tempdir().expect("a directory for the test");
-    let five = strongroom::local_cluster::ClusterPlan { nodes: 5, members: 5, ..plan("") };
-    let mut cluster = strongroom::local_cluster::LocalCluster::open_or_create(dir.path(), &five, program())
+    let five = strongroom_local_cluster::ClusterPlan { nodes: 5, members: 5, ..plan("") };
+    let mut cluster = strongroom_local_cluster::LocalCluster::open_or_create(dir.path(), &five, program())
         .expect("a layout");
     cluster.form().await.expect("a cluster forms");
     let test = TestCluster { cluster, dir };

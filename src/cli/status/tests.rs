@@ -90,6 +90,7 @@ fn status() -> StatusResponse {
              index 12345678; to be replaced by a peer's)"
                 .into(),
         ],
+        ..StatusResponse::default()
     }
 }
 

@@ -1,5 +1,5 @@
 //! Today's form of each type that has [grown](crate::state::growth) since its release, under the released name. Our own code
-//! uses these. They are no part of the library's promise, so they can change with any release; their bytes cannot.
+//! uses these. They can change with any release; their bytes cannot.
 
 pub use crate::access::computer::Computer;
 pub use crate::access::computer::facts::ComputerFacts;

@@ -6,10 +6,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use strongroom::agent::has_cryptsetup;
-use strongroom::domain::values::ids::KeyId;
-use strongroom::local_cluster::LocalCluster;
-use strongroom::proto::FindRequest;
+use strongroom_agent::has_cryptsetup;
+use strongroom_domain::values::ids::KeyId;
+use strongroom_local_cluster::LocalCluster;
+use strongroom_protocol::proto::FindRequest;
 
 use crate::common::*;
 

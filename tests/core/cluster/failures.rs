@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use strongroom::client::ClientError;
-use strongroom::domain::audit::ChainHead;
+use strongroom_client::ClientError;
+use strongroom_domain::audit::ChainHead;
 
 use crate::common::steps::{done, escrow, ids, peer, repeat, wait_for_feature_level};
 use crate::common::*;

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use strongroom::client::Deposit;
+use strongroom_client::Deposit;
 
 use crate::common::steps::done;
 use crate::common::*;

@@ -4,25 +4,27 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use strongroom::domain::audit::ChainHead;
-use strongroom::domain::audit::journal::JournalEntry;
-use strongroom::domain::command::Escrowed;
-use strongroom::domain::keys::KeyState;
-use strongroom::domain::state::LogPosition;
-use strongroom::domain::values::ids::{ClusterId, Role, Timestamp};
-use strongroom::domain::values::sealed::Fingerprint;
-use strongroom::seal::{Keyring, NodeKey};
-use strongroom::secret::Secret;
-use strongroom::signed::checkpoint::Checkpoint;
-use strongroom::signed::receipt::Receipt;
-use strongroom::signed::receipt::disclosure::{DisclosureReceipt, DisclosureStatement, DisclosureTag};
-use strongroom::store::format;
-use strongroom::store::journal::{Journal, JournalError};
-use strongroom::store::log::{Log, LogOptions, StoredVote};
-use strongroom::store::quarantine::QuarantineNote;
-use strongroom::store::snapshot::Snapshots;
-use strongroom::tls::ca::{Authority, IssueRequest};
-use strongroom::tls::{CertificateFacts, RevocationFile, Tls, TlsPaths, TrustAnchors};
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::audit::journal::JournalEntry;
+use strongroom_domain::command::Escrowed;
+use strongroom_domain::keys::KeyState;
+use strongroom_domain::state::LogPosition;
+use strongroom_domain::values::ids::{ClusterId, Role, Timestamp};
+use strongroom_domain::values::sealed::Fingerprint;
+use strongroom_domain::values::secret::Secret;
+use strongroom_node::seal::{Keyring, NodeKey};
+use strongroom_protocol::signed::checkpoint::Checkpoint;
+use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_protocol::signed::receipt::disclosure::{
+    DisclosureReceipt, DisclosureStatement, DisclosureTag,
+};
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_protocol::tls::{CertificateFacts, RevocationFile, Tls, TlsPaths, TrustAnchors};
+use strongroom_store::format;
+use strongroom_store::journal::{Journal, JournalError};
+use strongroom_store::log::{Log, LogOptions, StoredVote};
+use strongroom_store::quarantine::QuarantineNote;
+use strongroom_store::snapshot::Snapshots;
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -244,7 +246,7 @@ fn a_receipt_or_checkpoint_that_was_changed_does_not_verify() {
         position,
         machine: "PC-1".parse().unwrap(),
         volume: "C:".parse().unwrap(),
-        key_id: strongroom::domain::values::ids::KeyId(Uuid::from_u128(2)),
+        key_id: strongroom_domain::values::ids::KeyId(Uuid::from_u128(2)),
         fingerprint: Fingerprint([9; 32]),
         at,
         already_escrowed: false,

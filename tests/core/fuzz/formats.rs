@@ -4,26 +4,26 @@ use std::fmt::Debug;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use strongroom::domain::access::approval::{Approval, UsedApproval};
-use strongroom::domain::access::disclosure::tallies::{DenialTally, RevealTally};
-use strongroom::domain::audit::journal::{JournalEntry, ReconciledEntry};
-use strongroom::domain::audit::{AuditRecord, Heads};
-use strongroom::domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
-use strongroom::domain::command::requests::{RequestRow, RequestSlot};
-use strongroom::domain::command::{Command, Reply};
-use strongroom::domain::compliance::exemption::ExemptionTally;
-use strongroom::domain::compliance::{CompliancePolicyRecord, Exemption};
-use strongroom::domain::keys::{KeyHistory, KeyRecord, MachineKey};
-use strongroom::domain::latest::{self, Answer, StoredCommand};
-use strongroom::domain::machines::inventory::InventoryRecord;
-use strongroom::domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
-use strongroom::domain::machines::{MachineRecord, UserMachine};
-use strongroom::domain::policy::PolicyRecord;
-use strongroom::domain::state::features::FeatureLevelRecord;
-use strongroom::raft::leader::Forwarded;
-use strongroom::store::applied::Applied;
-use strongroom::store::block::{self, Block, LAST_BOUND, Packer};
-use strongroom::store::format::{self, Payload, VALUE_MAX_BYTES};
+use strongroom_domain::access::approvals::reveal::{Approval, UsedApproval};
+use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
+use strongroom_domain::audit::journal::{JournalEntry, ReconciledEntry};
+use strongroom_domain::audit::{AuditRecord, Heads};
+use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom_domain::command::requests::{RequestRow, RequestSlot};
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::compliance::exemption::ExemptionTally;
+use strongroom_domain::compliance::{CompliancePolicyRecord, Exemption};
+use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
+use strongroom_domain::latest::{self, Answer, StoredCommand};
+use strongroom_domain::machines::inventory::InventoryRecord;
+use strongroom_domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
+use strongroom_domain::machines::{MachineRecord, UserMachine};
+use strongroom_domain::policy::PolicyRecord;
+use strongroom_domain::state::features::FeatureLevelRecord;
+use strongroom_node::raft::leader::Forwarded;
+use strongroom_store::applied::Applied;
+use strongroom_store::block::{self, Block, LAST_BOUND, Packer};
+use strongroom_store::format::{self, Payload, VALUE_MAX_BYTES};
 
 use crate::{Bound, fuzz};
 
@@ -68,8 +68,8 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         FeatureLevelRecord,
         PolicyRecord,
         MachineRecord,
-        strongroom::domain::access::MachineAccess,
-        strongroom::domain::access::people::Person,
+        strongroom_domain::access::MachineAccess,
+        strongroom_domain::access::people::Person,
         UserMachine,
         LastContact,
         InventoryRecord,

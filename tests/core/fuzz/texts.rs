@@ -6,17 +6,17 @@ use std::io::Cursor;
 use std::path::Path;
 use std::str::FromStr;
 
-use strongroom::client::EndpointAddress;
-use strongroom::config::Config;
-use strongroom::domain::audit::{AuditRecord, line};
-use strongroom::domain::compliance::CompliancePolicy;
-use strongroom::domain::machines::reported::MachineReport;
-use strongroom::domain::policy::document::Policy;
-use strongroom::domain::values::ids::{ClusterName, Identity, KeyId, MachineId, UserName, VolumeId};
-use strongroom::domain::values::secrets::{self, SecretKind, bitlocker, filevault, luks};
 use strongroom::import::{self, ImportDefaults, ImportFormat, LINE_MAX_BYTES};
-use strongroom::secret::Secret;
-use strongroom::store::format;
+use strongroom_client::EndpointAddress;
+use strongroom_config::Config;
+use strongroom_domain::audit::{AuditRecord, line};
+use strongroom_domain::compliance::CompliancePolicy;
+use strongroom_domain::machines::reported::MachineReport;
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::values::ids::{ClusterName, Identity, KeyId, MachineId, UserName, VolumeId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{self, SecretKind, bitlocker, filevault, luks};
+use strongroom_store::format;
 
 use crate::{Bound, SMALL, fuzz};
 

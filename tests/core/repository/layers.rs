@@ -180,31 +180,6 @@ fn lists_of_imports_are_taken_apart() {
 }
 
 #[test]
-fn our_own_code_uses_no_released_path_of_the_domain() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let (domain, list) = (root.join("src/domain"), include_str!("../../../src/domain/released/paths.rs"));
-    let topics = map(&domain);
-    // What a topic exports only because it once had it.
-    let mut moved = Vec::new();
-    for part in list.split("\npub(crate) mod ").skip(1) {
-        let (topic, part) = part.split("\n}").next().and_then(|part| part.split_once(' ')).expect("a module");
-        let names = paths(part, "crate::");
-        moved.extend(
-            names.iter().filter_map(|path| path.rsplit("::").next()).map(|name| format!("{topic}::{name}")),
-        );
-    }
-    assert!(moved.contains(&"command::Refusal".to_owned()), "{moved:?}");
-    for file in files(root.join("src")).into_iter().filter(|file| !file.ends_with("src/lib.rs")) {
-        let prefix = if file.starts_with(&domain) { "crate::" } else { "strongroom_domain::" };
-        for path in paths(&fs::read_to_string(&file).expect("a source"), prefix) {
-            let first: Vec<&str> = path.split("::").take(2).collect();
-            let is_current = first[0] == "tests" || topics.iter().any(|topic| topic == first[0]);
-            assert!(is_current && !moved.contains(&first.join("::")), "{}: {path}", file.display());
-        }
-    }
-}
-
-#[test]
 fn consensus_does_not_depend_on_the_background_tasks() {
     let raft = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/node/raft");
     let above = ["maintenance", "mod.rs", "node.rs", "observe.rs"].map(|name| raft.join(name));

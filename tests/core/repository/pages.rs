@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use strongroom::config::{Loaded, Overrides, Upgrade, ValueSource};
+use strongroom_config::{Loaded, Overrides, Upgrade, ValueSource};
 use strongroom_testing::repository::{files, pages, root};
 
 fn read(path: &Path) -> String {

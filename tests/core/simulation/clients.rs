@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use openraft::AsyncRuntime as _;
-use strongroom::domain::command::{Action, Command, Reply};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::raft::Committed;
+use strongroom_domain::command::{Action, Command, Reply};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_node::raft::Committed;
 
 use crate::runtime::SimRuntime;
 use crate::sample;

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use openraft::EntryPayload;
-use strongroom::raft::types::{LogId, Vote};
-use strongroom::store::watermark::LogWatermark;
+use strongroom_node::raft::types::{LogId, Vote};
+use strongroom_store::watermark::LogWatermark;
 
 use crate::ledger::Halves;
 use crate::types::Entry;

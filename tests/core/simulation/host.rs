@@ -8,16 +8,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use openraft::AsyncRuntime as _;
 use openraft::raft::VoteRequest;
-use strongroom::domain::command::{Action, Command};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{NodeId, Role, Timestamp};
-use strongroom::metrics::Metrics;
-use strongroom::raft::NodeOptions;
-use strongroom::raft::disk_loss::recovering::VotingState;
-use strongroom::raft::storage::Storage;
-use strongroom::raft::types::Member;
-use strongroom::store::directory::DataDir;
-use strongroom::store::replaced::Replaced;
+use strongroom_domain::command::{Action, Command};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{NodeId, Role, Timestamp};
+use strongroom_node::metrics::Metrics;
+use strongroom_node::raft::NodeOptions;
+use strongroom_node::raft::disk_loss::recovering::VotingState;
+use strongroom_node::raft::storage::Storage;
+use strongroom_node::raft::types::Member;
+use strongroom_store::directory::DataDir;
+use strongroom_store::replaced::Replaced;
 use uuid::Uuid;
 
 use crate::disk::{Content, Disk};

@@ -8,15 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use strongroom::domain::audit::{self, AuditRecord, ChainHead};
-use strongroom::domain::reports::lookup;
-use strongroom::domain::state::memory::Memory;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::raft::storage::Storage;
-use strongroom::raft::storage::log_store::{log_id, position};
-use strongroom::raft::types::{LogId, Replies, Vote};
-use strongroom::store::digest::Digest;
-use strongroom::store::format;
+use strongroom_domain::audit::{self, AuditRecord, ChainHead};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::memory::Memory;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_node::raft::storage::Storage;
+use strongroom_node::raft::storage::log_store::{log_id, position};
+use strongroom_node::raft::types::{LogId, Replies, Vote};
+use strongroom_store::digest::Digest;
+use strongroom_store::format;
 
 use crate::disk::Content;
 use crate::rows;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{AsyncRuntime as _, ChangeMembers};
-use strongroom::domain::cluster::{KeyringRecord, NodeRecord};
-use strongroom::domain::command::{Action, AdmitNode, RemoveNode};
-use strongroom::domain::reports::lookup;
-use strongroom::domain::values::ids::{NodeId, Role};
+use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
+use strongroom_domain::command::{Action, AdmitNode, RemoveNode};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{NodeId, Role};
 
 use crate::clients::Clients;
 use crate::host::DatabaseFate;

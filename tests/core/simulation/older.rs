@@ -12,15 +12,15 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime as _;
-use strongroom::domain::command::Action;
-use strongroom::domain::reports::lookup;
-use strongroom::domain::state::Rows;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{NodeId, Role};
-use strongroom::domain::values::sealed::Fingerprint;
-use strongroom::raft::disk_loss::recovering::VotingState;
-use strongroom::store::digest::Digest;
-use strongroom::store::replaced::Replaced;
+use strongroom_domain::command::Action;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::Rows;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{NodeId, Role};
+use strongroom_domain::values::sealed::Fingerprint;
+use strongroom_node::raft::disk_loss::recovering::VotingState;
+use strongroom_store::digest::Digest;
+use strongroom_store::replaced::Replaced;
 
 use crate::clients::Clients;
 use crate::disk::Disk;

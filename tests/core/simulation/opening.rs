@@ -9,14 +9,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
-use strongroom::raft::disk_loss::fork;
-use strongroom::raft::storage::log_store::LogStore;
-use strongroom::raft::storage::{Storage, StorageOptions};
-use strongroom::raft::types::TypeConfig;
-use strongroom::store::directory::DataDir;
-use strongroom::store::log::{Log, LogOptions};
-use strongroom::store::state_store::StateStoreOptions;
-use strongroom::store::watermark::{LogWatermark, WatermarkFile};
+use strongroom_node::raft::disk_loss::fork;
+use strongroom_node::raft::storage::log_store::LogStore;
+use strongroom_node::raft::storage::{Storage, StorageOptions};
+use strongroom_node::raft::types::TypeConfig;
+use strongroom_store::directory::DataDir;
+use strongroom_store::log::{Log, LogOptions};
+use strongroom_store::state_store::StateStoreOptions;
+use strongroom_store::watermark::{LogWatermark, WatermarkFile};
 
 use crate::disk::Content;
 

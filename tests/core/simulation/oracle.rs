@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom::domain::access::disclosure::REPEAT_MAX_MS;
-use strongroom::domain::audit::{AuditEvent, AuditRecord};
-use strongroom::domain::command::{Escrowed, Revealed};
-use strongroom::domain::keys::KeyRecord;
-use strongroom::domain::reports::lookup;
-use strongroom::domain::state::Rows;
-use strongroom::domain::values::ids::{KeyId, Timestamp};
-use strongroom::domain::values::sealed::Fingerprint;
-use strongroom::raft::Committed;
+use strongroom_domain::access::disclosure::REPEAT_MAX_MS;
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::command::{Escrowed, Revealed};
+use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::Rows;
+use strongroom_domain::values::ids::{KeyId, Timestamp};
+use strongroom_domain::values::sealed::Fingerprint;
+use strongroom_node::raft::Committed;
 
 /// See the module.
 #[derive(Default)]

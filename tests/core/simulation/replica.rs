@@ -13,9 +13,9 @@ use openraft::AsyncRuntime as _;
 use openraft::OptionalSend;
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use strongroom::raft::storage::state_machine::{StateMachine, apply_entry};
-use strongroom::raft::types::{LogId, Replies, TypeConfig};
-use strongroom::store::snapshot::SnapshotFile;
+use strongroom_node::raft::storage::state_machine::{StateMachine, apply_entry};
+use strongroom_node::raft::types::{LogId, Replies, TypeConfig};
+use strongroom_store::snapshot::SnapshotFile;
 
 use crate::host::Life;
 use crate::mutation::Mutation;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
-use strongroom::domain::command::Action;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{NodeId, Role};
+use strongroom_domain::command::Action;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{NodeId, Role};
 
 use crate::clients::Clients;
 use crate::mutation::Mutation;

@@ -2,9 +2,9 @@
 //! [`Mutation::ApplyByOwnClock`](crate::mutation::Mutation).
 
 use openraft::EntryPayload;
-use strongroom::domain::latest::StoredCommand;
-use strongroom::domain::values::ids::Timestamp;
-use strongroom::store::format;
+use strongroom_domain::latest::StoredCommand;
+use strongroom_domain::values::ids::Timestamp;
+use strongroom_store::format;
 
 use crate::types::Entry;
 

@@ -1,9 +1,9 @@
 //! The product's type parameters for openraft, with the simulated runtime. Votes, entries, log ids and snapshots have
-//! the same types as in `strongroom::raft::types`.
+//! the same types as in `strongroom_node::raft::types`.
 
 use openraft::impls::leader_id_std;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::raft::types::{EncodedCommands, Member, Replies};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_node::raft::types::{EncodedCommands, Member, Replies};
 
 use crate::replica::Replica;
 use crate::runtime::SimRuntime;

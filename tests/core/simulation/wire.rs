@@ -16,10 +16,10 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::raft::disk_loss::terms::move_to_term;
-use strongroom::raft::types::{Member, Snapshot, Vote};
-use strongroom::store::snapshot::SnapshotFile;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_node::raft::disk_loss::terms::move_to_term;
+use strongroom_node::raft::types::{Member, Snapshot, Vote};
+use strongroom_store::snapshot::SnapshotFile;
 
 use crate::host::Life;
 use crate::runtime::SimRuntime;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use strongroom::domain::keys::KeyRecord;
-use strongroom::domain::state::Rows;
-use strongroom::raft::storage::StorageOptions;
-use strongroom::store::compaction::CompactionLimits;
-use strongroom::store::state_store::StateStoreOptions;
+use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::state::Rows;
+use strongroom_node::raft::storage::StorageOptions;
+use strongroom_store::compaction::CompactionLimits;
+use strongroom_store::state_store::StateStoreOptions;
 
 use super::database::StoppedDatabase;
 use super::sample;

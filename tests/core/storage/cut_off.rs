@@ -1,17 +1,17 @@
 //! Keys are preserved when their entries are removed from the log.
 
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
-use strongroom::domain::command::Action;
-use strongroom::domain::command::filing::{Correction, Filing};
-use strongroom::domain::reports::lookup;
-use strongroom::domain::state::LogPosition;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{KeyId, Role};
-use strongroom::raft::storage::log_store::log_id;
-use strongroom::raft::storage::state_machine::snapshot_of;
-use strongroom::store::cut_off::{CutOff, FILES_MAX};
-use strongroom::store::directory::DataDir;
-use strongroom::store::remains::Remains;
+use strongroom_domain::command::Action;
+use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::LogPosition;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{KeyId, Role};
+use strongroom_node::raft::storage::log_store::log_id;
+use strongroom_node::raft::storage::state_machine::snapshot_of;
+use strongroom_store::cut_off::{CutOff, FILES_MAX};
+use strongroom_store::directory::DataDir;
+use strongroom_store::remains::Remains;
 
 use super::sample;
 use super::support::{Node, crash_copy, small};

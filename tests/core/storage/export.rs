@@ -3,22 +3,22 @@
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use strongroom::domain::command::Action;
-use strongroom::domain::keys::KeyRecord;
-use strongroom::domain::machines::MachineRecord;
-use strongroom::domain::machines::reported::{MachineReport, history};
-use strongroom::domain::reports::Bundle;
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::state::{LogPosition, Rows, Table};
-use strongroom::domain::values::ids::{KeyId, Role, Timestamp};
-use strongroom::raft::storage::StorageOptions;
-use strongroom::store::StoreError;
-use strongroom::store::export::RowSink;
-use strongroom::store::format::{self, Payload};
-use strongroom::store::scan::ScanLimits;
-use strongroom::store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
-use strongroom::store::spool::{SpoolLimits, Spools};
-use strongroom::store::state_store::{StateStore, StateStoreOptions};
+use strongroom_domain::command::Action;
+use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::machines::reported::{MachineReport, history};
+use strongroom_domain::reports::Bundle;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::{LogPosition, Rows, Table};
+use strongroom_domain::values::ids::{KeyId, Role, Timestamp};
+use strongroom_node::raft::storage::StorageOptions;
+use strongroom_store::StoreError;
+use strongroom_store::export::RowSink;
+use strongroom_store::format::{self, Payload};
+use strongroom_store::scan::ScanLimits;
+use strongroom_store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
+use strongroom_store::spool::{SpoolLimits, Spools};
+use strongroom_store::state_store::{StateStore, StateStoreOptions};
 
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};

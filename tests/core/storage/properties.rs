@@ -1,12 +1,12 @@
 //! Property tests with random sequences of operations on the store.
 
 use proptest::prelude::*;
-use strongroom::domain::command::Command;
-use strongroom::domain::keys::MachineKey;
-use strongroom::domain::machines::UserMachine;
-use strongroom::domain::state::Rows;
-use strongroom::domain::state::memory::Memory;
-use strongroom::raft::storage::StorageOptions;
+use strongroom_domain::command::Command;
+use strongroom_domain::keys::MachineKey;
+use strongroom_domain::machines::UserMachine;
+use strongroom_domain::state::Rows;
+use strongroom_domain::state::memory::Memory;
+use strongroom_node::raft::storage::StorageOptions;
 
 use super::sample;
 use super::support::{Node, assert_same, crash_copy, small, undrained};
@@ -114,7 +114,7 @@ fn pages_are_those_of_memory(node: &Node, expected: &Memory) {
             let page: Vec<MachineKey> = view.rows(&prefix, after.as_deref(), 2).unwrap();
             assert_eq!(page, expected.rows::<MachineKey>(&prefix, after.as_deref(), 2).unwrap());
             match page.last() {
-                Some(last) => after = Some(strongroom::domain::state::Row::key(last)),
+                Some(last) => after = Some(strongroom_domain::state::Row::key(last)),
                 None => break,
             }
         }

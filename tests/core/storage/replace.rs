@@ -3,15 +3,15 @@
 use std::fs;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-use strongroom::raft::disk_loss::fork;
-use strongroom::raft::storage::StorageOptions;
-use strongroom::store::StoreError;
-use strongroom::store::directory::DataDir;
-use strongroom::store::format::Payload;
-use strongroom::store::quarantine::{Cause, Quarantine, Stage};
-use strongroom::store::replaced::{self, Replaced};
-use strongroom::store::snapshot::SnapshotFile;
-use strongroom::store::watermark::{RecoveringNote, Shortfall};
+use strongroom_node::raft::disk_loss::fork;
+use strongroom_node::raft::storage::StorageOptions;
+use strongroom_store::StoreError;
+use strongroom_store::directory::DataDir;
+use strongroom_store::format::Payload;
+use strongroom_store::quarantine::{Cause, Quarantine, Stage};
+use strongroom_store::replaced::{self, Replaced};
+use strongroom_store::snapshot::SnapshotFile;
+use strongroom_store::watermark::{RecoveringNote, Shortfall};
 
 use super::sample;
 use super::support::{Node, assert_same, copy_tree, crash_copy, small, undrained};
@@ -99,8 +99,8 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
     let (_dir, mut node, file) = node_and_file(100).await;
     let next = node.next;
     let command = sample::escrow(next, 100);
-    let bytes = strongroom::store::format::encode(&command);
-    let position = strongroom::domain::state::LogPosition { term: 1, index: next };
+    let bytes = strongroom_store::format::encode(&command);
+    let position = strongroom_domain::state::LogPosition { term: 1, index: next };
     let record = Payload::Commands(vec![&bytes]).encode();
     node.storage.log.append(vec![(position, record)], drop).await.unwrap();
     let applying = {
@@ -109,7 +109,7 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
     };
     replace(&node, file).await.unwrap();
     applying.await.unwrap().unwrap();
-    strongroom::domain::apply::apply(&mut node.expected, position, &command).unwrap();
+    strongroom_domain::apply::apply(&mut node.expected, position, &command).unwrap();
     node.assert_state();
 }
 

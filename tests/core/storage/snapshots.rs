@@ -5,17 +5,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-use strongroom::domain::machines::{USERS_PER_MACHINE_MAX, UserMachine};
-use strongroom::domain::reports::lookup;
-use strongroom::domain::state::{LogPosition, Rows as _};
-use strongroom::raft::storage::state_machine::snapshot_of;
-use strongroom::raft::storage::{ErasureStep, StorageOptions};
-use strongroom::store::StoreError;
-use strongroom::store::format::{self, Payload};
-use strongroom::store::log::StoredVote;
-use strongroom::store::scan::ScanLimits;
-use strongroom::store::snapshot::{SnapshotFile, Snapshots};
-use strongroom::store::state_store::StateStoreOptions;
+use strongroom_domain::machines::{USERS_PER_MACHINE_MAX, UserMachine};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::{LogPosition, Rows as _};
+use strongroom_node::raft::storage::state_machine::snapshot_of;
+use strongroom_node::raft::storage::{ErasureStep, StorageOptions};
+use strongroom_store::StoreError;
+use strongroom_store::format::{self, Payload};
+use strongroom_store::log::StoredVote;
+use strongroom_store::scan::ScanLimits;
+use strongroom_store::snapshot::{SnapshotFile, Snapshots};
+use strongroom_store::state_store::StateStoreOptions;
 
 use super::sample;
 use super::support::{Node, assert_same, crash_copy, files, small, undrained, wait_until};

@@ -6,12 +6,12 @@ mod fake;
 use std::process::Output;
 
 use serde_json::Value;
-use strongroom::agent::Agent;
-use strongroom::agent::bitlocker::{DirectoryBackup, Mode, Setup, round};
-use strongroom::config::AgentSettings;
-use strongroom::domain::machines::reported::words::VolumeKind;
-use strongroom::domain::values::ids::Role;
-use strongroom::tls::ca::{Authority, IssueRequest};
+use strongroom_agent::Agent;
+use strongroom_agent::bitlocker::{DirectoryBackup, Mode, Setup, round};
+use strongroom_config::AgentSettings;
+use strongroom_domain::machines::reported::words::VolumeKind;
+use strongroom_domain::values::ids::Role;
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use tempfile::TempDir;
 
 use self::fake::*;

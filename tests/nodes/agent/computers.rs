@@ -1,8 +1,8 @@
 //! Computers with the certificates of AD CS: RSA, an empty subject, and one DNS name. The domain's tests cover the rules.
 
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::local_cluster::ClusterPlan;
-use strongroom::proto::StatusResponse;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_local_cluster::ClusterPlan;
+use strongroom_protocol::proto::StatusResponse;
 
 use super::device::*;
 use crate::common::*;

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom::local_cluster::NodePlan;
-use strongroom::tls::ca::{Authority, IssueRequest};
+use strongroom_local_cluster::NodePlan;
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use tempfile::TempDir;
 
 use crate::common::*;

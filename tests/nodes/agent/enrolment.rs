@@ -3,9 +3,9 @@
 use std::fs;
 
 use serde_json::Value;
-use strongroom::client::{Client, ClientError, ClientOptions};
-use strongroom::local_cluster::ClusterPlan;
-use strongroom::tls::EnrolmentKey;
+use strongroom_client::{Client, ClientError, ClientOptions};
+use strongroom_local_cluster::ClusterPlan;
+use strongroom_protocol::tls::EnrolmentKey;
 
 use super::device::*;
 use crate::common::*;

@@ -3,8 +3,8 @@
 use std::fs;
 
 use serde_json::Value;
-use strongroom::local_cluster::NodePlan;
-use strongroom::tls::ca::Authority;
+use strongroom_local_cluster::NodePlan;
+use strongroom_protocol::tls::ca::Authority;
 
 use super::device::Device;
 use crate::common::steps::{done, repeat, wait_for_feature_level};

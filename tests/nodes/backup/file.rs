@@ -2,10 +2,10 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use strongroom::backup::Backup;
-use strongroom::config::Config;
-use strongroom::server::load_tls;
-use strongroom::signed::{Manifest, Signed};
+use strongroom_config::Config;
+use strongroom_node::backup::Backup;
+use strongroom_node::server::load_tls;
+use strongroom_protocol::signed::{Manifest, Signed};
 
 use super::*;
 use crate::common::steps::escrow;

@@ -1,8 +1,8 @@
 //! Freezes and thaws real nodes. `tests/nodes/install` covers the contracts of the programs that call the hook.
 
 use rustix::process::{Pid, Signal, kill_process};
-use strongroom::client::ClientError;
-use strongroom::config::Config;
+use strongroom_client::ClientError;
+use strongroom_config::Config;
 
 use super::*;
 use crate::common::steps::escrow;

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
-use strongroom::domain::audit::{AuditEvent, ChainHead};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::local_cluster::ClusterPlan;
-use strongroom::proto::StatusResponse;
+use strongroom_domain::audit::{AuditEvent, ChainHead};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_local_cluster::ClusterPlan;
+use strongroom_protocol::proto::StatusResponse;
 
 use crate::common::*;
 

@@ -1,10 +1,10 @@
 //! A restore when only a backup and an offline identity are left. A forged backup must not pass as the real one.
 
-use strongroom::backup::Backup;
-use strongroom::config::Config;
-use strongroom::server::load_tls;
-use strongroom::signed::Signed;
-use strongroom::tls::{Tls, fingerprint};
+use strongroom_config::Config;
+use strongroom_node::backup::Backup;
+use strongroom_node::server::load_tls;
+use strongroom_protocol::signed::Signed;
+use strongroom_protocol::tls::{Tls, fingerprint};
 
 use super::*;
 use crate::common::steps::escrow;

@@ -4,8 +4,8 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use strongroom::client::Deposit;
-use strongroom::secret::Secret;
+use strongroom_client::Deposit;
+use strongroom_domain::values::secret::Secret;
 
 use super::*;
 use crate::common::steps::escrow;
@@ -40,7 +40,7 @@ async fn a_backup_under_load_restores_every_key_up_to_its_index() {
     assert!(before.len() >= 200 && !after.is_empty());
 
     lose_all(&mut test).await;
-    let lost_in = strongroom::raft::disk_loss::terms::term_of_the_clock();
+    let lost_in = strongroom_node::raft::disk_loss::terms::term_of_the_clock();
     let restored = done(&test, RESTORE);
     assert_ne!(restored["cluster"], backup["cluster"]);
     let start = restored["next"][0].as_str().expect("a step");
@@ -103,7 +103,7 @@ async fn the_last_node_makes_a_marked_backup_and_a_copy_leaves_the_old_cluster_a
     assert!(!ahead.starts_with('0'), "{lost}");
     assert!(lost.contains(&format!("rotated since the backup: {}.", kept[0].0.machine)), "{lost}");
     refused(&test, sealed, 2, "--identity");
-    strongroom::seal::NodeKey::load_or_create(&test.dir.path().join("stranger")).expect("made");
+    strongroom_node::seal::NodeKey::load_or_create(&test.dir.path().join("stranger")).expect("made");
     refused(&test, &format!("{sealed} --identity stranger --dry-run"), 2, "identity");
     refused(&test, &format!("{RESTORE} --set upgrade.hold_feature_level=10"), 5, "feature level");
     assert!(!trail::data(&test, 1).exists(), "nothing was changed");

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use strongroom::client::{Client, ClientError, ClientOptions, Preference};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{NodeId, Role};
-use strongroom::local_cluster::{ClusterPlan, LocalCluster};
-use strongroom::proto::StatusResponse;
-use strongroom::tls::ca::{Authority, FileNames, IssueRequest, Selector, Validity};
-use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_client::{Client, ClientError, ClientOptions, Preference};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{NodeId, Role};
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
+use strongroom_protocol::proto::StatusResponse;
+use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest, Selector, Validity};
+use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -259,8 +259,8 @@ async fn a_rolling_change_of_ca_under_load_fails_no_request() {
 /// A receipt of the old CA's time verifies with that CA, and one of the new CA's with the profile.
 fn receipts_of_both(
     test: &Site,
-    early: &strongroom::signed::receipt::Receipt,
-    late: &strongroom::signed::receipt::Receipt,
+    early: &strongroom_protocol::signed::receipt::Receipt,
+    late: &strongroom_protocol::signed::receipt::Receipt,
 ) {
     let verify = |receipt, more: &[&str]| {
         let file = test.path("receipt.json");

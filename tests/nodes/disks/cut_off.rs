@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use strongroom::proto::StatusResponse;
+use strongroom_protocol::proto::StatusResponse;
 
 use super::{copy, export, files, log_file};
 use crate::common::steps::{done, escrow};

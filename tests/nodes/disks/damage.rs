@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom::client::Deposit;
-use strongroom::domain::values::ids::Role;
-use strongroom::proto::{FindRequest, StatusResponse};
-use strongroom::tls::ca::{Authority, IssueRequest};
+use strongroom_client::Deposit;
+use strongroom_domain::values::ids::Role;
+use strongroom_protocol::proto::{FindRequest, StatusResponse};
+use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 
 use super::{Exported, copy, export, files, log_file};
 use crate::common::steps::{done, escrow, refused};

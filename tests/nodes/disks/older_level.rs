@@ -4,17 +4,17 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
-use strongroom::client::{ClientError, Deposit};
-use strongroom::domain::access::credential::Source;
-use strongroom::domain::apply::unapplied::Unapplied;
-use strongroom::domain::command::{Action, Command, SalvagedKey};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::RequestId;
-use strongroom::local_cluster::ClusterPlan;
-use strongroom::proto::StatusResponse;
-use strongroom::seal::NodeKey;
-use strongroom::server::offline::OfflineDisk;
-use strongroom::store::format;
+use strongroom_client::{ClientError, Deposit};
+use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::command::{Action, Command, SalvagedKey};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::RequestId;
+use strongroom_local_cluster::ClusterPlan;
+use strongroom_node::seal::NodeKey;
+use strongroom_node::server::offline::OfflineDisk;
+use strongroom_protocol::proto::StatusResponse;
+use strongroom_store::format;
 use uuid::Uuid;
 
 use super::copy;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use data_encoding::BASE64;
-use strongroom::seal::NodeKey;
+use strongroom_node::seal::NodeKey;
 
 use super::*;
 
@@ -126,7 +126,7 @@ async fn an_identity_comes_from_a_key_service_and_a_refusal_changes_nothing() {
 
     configure(&test, &setting);
     done(&test, INIT);
-    strongroom::private_file::write(&dir.join("plain"), identity.to_text().expose(), 0o600, false)
+    strongroom_util::private_file::write(&dir.join("plain"), identity.to_text().expose(), 0o600, false)
         .expect("written");
     done(&test, "key show node-1/data --identity plain");
 }

@@ -4,7 +4,7 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::PathBuf;
 use std::process::Command;
 
-use strongroom::seal::NodeKey;
+use strongroom_node::seal::NodeKey;
 use tempfile::TempDir;
 
 use super::recipes::{WITH_SOFTWARE_TPM, block, has_software_tpm, install};

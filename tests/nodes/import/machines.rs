@@ -58,7 +58,7 @@ async fn imported_machines_never_override_what_a_device_reports() {
     assert_eq!(known["reported_at"], Value::Null, "an import is no report");
 
     // Ada is a visitor beside the imported user, and would lapse by an old report.
-    let at = strongroom::raft::now().to_string();
+    let at = strongroom_node::raft::now().to_string();
     let told = json!({
         "machine": "PC-00007", "at": at, "model": "X15", "users": [r"CORP\ada"],
         "policy": {"enforcement": "enforced"}, "volumes": [],

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use strongroom::client::{BulkAnswer, Deposit};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::{FindRequest, Key, ReadAuditRequest, StatusResponse};
-use strongroom::secret::Secret;
+use strongroom_client::{BulkAnswer, Deposit};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::values::secret::Secret;
+use strongroom_protocol::proto::{FindRequest, Key, ReadAuditRequest, StatusResponse};
 use uuid::Uuid;
 
 use crate::common::*;
@@ -412,7 +412,7 @@ async fn unreadable_files_are_refused_and_the_library_imports_in_bulk() {
     let agent = test.client("agent-PC-0001", &ALL);
     let own = Deposit { machine: "PC-0001".parse().expect("an id"), ..deposit(1) };
     let denied = agent.escrow_many(futures_util::stream::iter([((), own)]), |(), _| unreachable!()).await;
-    assert!(matches!(denied, Err(strongroom::client::ClientError::Denied(_))), "{denied:?}");
+    assert!(matches!(denied, Err(strongroom_client::ClientError::Denied(_))), "{denied:?}");
 }
 
 fn signal(test: &TestCluster, node: NodeId, signal: Signal) {

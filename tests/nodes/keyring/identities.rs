@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use strongroom::domain::values::ids::NodeId;
-use strongroom::seal::NodeKey;
-use strongroom::secret::Secret;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::values::secret::Secret;
+use strongroom_node::seal::NodeKey;
 
 use crate::common::steps::*;
 use crate::common::*;
@@ -31,9 +31,10 @@ async fn the_loss_of_one_node_s_identity_costs_that_node_and_nothing_else() {
     // With another one it votes and replicates, and opens nothing.
     assert_ne!(NodeKey::load_or_create(&path).expect("drawn").recipient(), "");
     test.cluster.start(lost).await.expect("starts");
-    let back = |status: &strongroom::proto::StatusResponse| status.nodes.iter().all(|node| node.reachable);
+    let back =
+        |status: &strongroom_protocol::proto::StatusResponse| status.nodes.iter().all(|node| node.reachable);
     test.cluster.wait_for("its return", SOON, &others, back).await.expect("back");
-    let told = |status: &strongroom::proto::StatusResponse| {
+    let told = |status: &strongroom_protocol::proto::StatusResponse| {
         let warning = format!("node {lost} cannot decrypt any keys: ");
         status.warnings.iter().any(|told| told.starts_with(&warning))
     };

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
-use strongroom::client::{Client, Deposit};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::seal::{Part, SealError};
+use strongroom_client::{Client, Deposit};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_node::seal::{Part, SealError};
 
 use crate::common::steps::*;
 use crate::common::*;

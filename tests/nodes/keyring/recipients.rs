@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom::domain::audit::{AuditEvent, ChainHead};
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::local_cluster::ClusterPlan;
-use strongroom::proto::StatusResponse;
-use strongroom::seal::NodeKey;
-use strongroom::server::offline::OfflineDisk;
+use strongroom_domain::audit::{AuditEvent, ChainHead};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_local_cluster::ClusterPlan;
+use strongroom_node::seal::NodeKey;
+use strongroom_node::server::offline::OfflineDisk;
+use strongroom_protocol::proto::StatusResponse;
 
 use crate::common::steps::{done, escrow, peer, refused};
 use crate::common::*;
@@ -323,7 +323,8 @@ async fn a_removed_identity_and_an_old_image_give_no_later_key_and_a_wrong_ident
     assert!(OfflineDisk::open(&today, gained.into()).is_err());
 
     put_back(&today);
-    strongroom::private_file::write(&file, Site::identity().0.as_bytes(), 0o600, false).expect("written");
+    strongroom_util::private_file::write(&file, Site::identity().0.as_bytes(), 0o600, false)
+        .expect("written");
     site.test.cluster.start(1).await.expect("started");
     site.until(|status| status.warnings.iter().any(|told| told.contains("cannot decrypt any keys"))).await;
     site.test.cluster.kill(1).await.expect("killed");

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::{KeyringStatus, StatusResponse};
-use strongroom::seal::{Part, SealError};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_node::seal::{Part, SealError};
+use strongroom_protocol::proto::{KeyringStatus, StatusResponse};
 
 use crate::common::steps::*;
 use crate::common::*;

@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::PathBuf;
 
-use strongroom::domain::cluster::KeyringRecord;
-use strongroom::domain::keys::KeyRecord;
-use strongroom::domain::state::Row;
-use strongroom::domain::values::ids::{KeyId, NodeId};
-use strongroom::domain::values::sealed::Sealed;
-use strongroom::seal::{Keyring, NodeKey, Part, SealContext, SealError};
-use strongroom::secret::Secret;
-use strongroom::store::format;
+use strongroom_domain::cluster::KeyringRecord;
+use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::state::Row;
+use strongroom_domain::values::ids::{KeyId, NodeId};
+use strongroom_domain::values::sealed::Sealed;
+use strongroom_domain::values::secret::Secret;
+use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
+use strongroom_store::format;
 
 use crate::common::*;
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::process::Command;
 
 use rustix::process::Signal;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::MembershipChange;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::proto::MembershipChange;
 
 use crate::common::steps::*;
 use crate::common::*;
@@ -187,7 +187,7 @@ async fn a_node_of_another_cluster_is_not_taken_in() {
     let output = run(init, "");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     test.cluster.start(4).await.expect("starts");
-    let alone = |status: &strongroom::proto::StatusResponse| status.leader == Some(4);
+    let alone = |status: &strongroom_protocol::proto::StatusResponse| status.leader == Some(4);
     test.cluster.wait_for("the other cluster", SOON, &[4], alone).await.expect("it leads itself");
 
     let why = ["node 4", "another cluster", "empty data directory"];

@@ -1,14 +1,14 @@
 //! A removed node can still decrypt the keys from before its removal, but none that were escrowed later.
 
-use strongroom::config::Config;
-use strongroom::domain::cluster::KeyringRecord;
-use strongroom::domain::keys::KeyRecord;
-use strongroom::domain::reports::lookup;
-use strongroom::domain::values::ids::{KeyId, NodeId};
-use strongroom::raft::storage::{Storage, StorageOptions};
-use strongroom::seal::{Keyring, NodeKey, Part, SealContext, SealError};
-use strongroom::secret::Secret;
-use strongroom::store::directory::DataDir;
+use strongroom_config::Config;
+use strongroom_domain::cluster::KeyringRecord;
+use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{KeyId, NodeId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_node::raft::storage::{Storage, StorageOptions};
+use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
+use strongroom_store::directory::DataDir;
 
 use crate::common::steps::*;
 use crate::common::*;

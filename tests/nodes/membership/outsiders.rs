@@ -1,6 +1,6 @@
 //! Nodes that are running but are not members yet.
 
-use strongroom::proto::{Consistency, FindRequest};
+use strongroom_protocol::proto::{Consistency, FindRequest};
 
 use crate::common::steps::*;
 use crate::common::*;

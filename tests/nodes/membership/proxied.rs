@@ -1,8 +1,8 @@
 //! Membership changes that a follower forwards to the leader.
 
 use rustix::process::Signal;
-use strongroom::client::ClientError;
-use strongroom::proto::MembershipChange;
+use strongroom_client::ClientError;
+use strongroom_protocol::proto::MembershipChange;
 
 use crate::common::steps::*;
 use crate::common::*;

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use strongroom::client::ClientError;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::{Consistency, FindRequest};
+use strongroom_client::ClientError;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::proto::{Consistency, FindRequest};
 use tonic::Code;
 
 use crate::common::peers::caller_as;

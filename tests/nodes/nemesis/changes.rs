@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom::client::{Client, ClientError};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::membership_change;
-use strongroom::proto::replace_member::Replacement;
-use strongroom::proto::{
+use strongroom_client::{Client, ClientError};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::proto::membership_change;
+use strongroom_protocol::proto::replace_member::Replacement;
+use strongroom_protocol::proto::{
     AddMember, DemoteMember, MemberProgress, Members, MembershipChange, PromoteMember, RemoveMember,
     ReplaceMember, TransferLeader,
 };

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use strongroom::client::{Client, ClientError, RecoveredKey};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::metadata::DEGRADED_KEY;
-use strongroom::proto::{Consistency, FindRequest, FindResponse};
+use strongroom_client::{Client, ClientError, RecoveredKey};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::metadata::DEGRADED_KEY;
+use strongroom_protocol::proto::{Consistency, FindRequest, FindResponse};
 use tokio::task::JoinSet;
 
 use crate::common::trail::consistency;

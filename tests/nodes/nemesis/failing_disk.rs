@@ -11,12 +11,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use strongroom::client::{BulkAnswer, ClientError, Deposit};
-use strongroom::domain::audit::{AuditRecord, ChainHead};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::local_cluster::LocalClusterError;
-use strongroom::proto::{Consistency, FindRequest};
-use strongroom::secret::Secret;
+use strongroom_client::{BulkAnswer, ClientError, Deposit};
+use strongroom_domain::audit::{AuditRecord, ChainHead};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::values::secret::Secret;
+use strongroom_local_cluster::LocalClusterError;
+use strongroom_protocol::proto::{Consistency, FindRequest};
 use tokio::time::timeout;
 
 use crate::common::trail::{all_on_record, audit_after, consistency, shown};

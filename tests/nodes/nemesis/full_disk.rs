@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _};
-use strongroom::client::{Client, ClientError};
-use strongroom::config::Config;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::{Consistency, FindRequest};
+use strongroom_client::{Client, ClientError};
+use strongroom_config::Config;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::proto::{Consistency, FindRequest};
 use tokio::time::{sleep, timeout};
 
 use crate::common::trail::{all_on_record, settled_audit_after, shown};

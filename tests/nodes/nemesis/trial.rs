@@ -10,10 +10,10 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use strongroom::domain::access::disclosure::REPEAT_MAX_MS;
-use strongroom::domain::audit::{self, AuditEvent, AuditRecord, ChainHead};
-use strongroom::domain::values::ids::NodeId;
-use strongroom::local_cluster::{ClusterPlan, Layout, NODES_MAX, NodePlan};
+use strongroom_domain::access::disclosure::REPEAT_MAX_MS;
+use strongroom_domain::audit::{self, AuditEvent, AuditRecord, ChainHead};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_local_cluster::{ClusterPlan, Layout, NODES_MAX, NodePlan};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use strongroom::domain::audit::journal::JournalPlace;
-use strongroom::domain::values::ids::KeyId;
+use strongroom_domain::audit::journal::JournalPlace;
+use strongroom_domain::values::ids::KeyId;
 
 use crate::common::Kept;
 

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use strongroom::client::{Client, ClientError, RecoveredKey};
-use strongroom::domain::values::ids::{KeyId, NodeId};
-use strongroom::proto::{Consistency, FindRequest};
+use strongroom_client::{Client, ClientError, RecoveredKey};
+use strongroom_domain::values::ids::{KeyId, NodeId};
+use strongroom_protocol::proto::{Consistency, FindRequest};
 use tokio::task::JoinSet;
 
 use crate::common::trail::{consistency, entry_of};

@@ -20,10 +20,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use strongroom::domain::audit::ChainHead;
-use strongroom::domain::values::ids::NodeId;
-use strongroom::proto::membership_change::Change;
-use strongroom::proto::{MembershipChange, TransferLeader};
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::values::ids::NodeId;
+use strongroom_protocol::proto::membership_change::Change;
+use strongroom_protocol::proto::{MembershipChange, TransferLeader};
 use tokio::time::{Instant, sleep_until};
 
 use self::asked::{Asked, Tally};

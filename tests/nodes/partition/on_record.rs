@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom::domain::audit::{self, AuditEvent, AuditRecord, ChainHead};
-use strongroom::domain::values::ids::{Identity, KeyId, NodeId};
-use strongroom::proto::FindRequest;
+use strongroom_domain::audit::{self, AuditEvent, AuditRecord, ChainHead};
+use strongroom_domain::values::ids::{Identity, KeyId, NodeId};
+use strongroom_protocol::proto::FindRequest;
 
 use crate::common::trail::{named, settled_audit_after};
 use crate::common::*;

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use strongroom::backup::{Backup, BackupContents};
-use strongroom::domain::values::ids::{Identity, Timestamp};
-use strongroom::seal::{Keyring, NodeKey};
-use strongroom::signed::{Manifest, Signed};
-use strongroom::tls::{DeviceKey, Replicated, Tls, TlsPaths};
+use strongroom_domain::values::ids::{Identity, Timestamp};
+use strongroom_node::backup::{Backup, BackupContents};
+use strongroom_node::seal::{Keyring, NodeKey};
+use strongroom_protocol::signed::{Manifest, Signed};
+use strongroom_protocol::tls::{DeviceKey, Replicated, Tls, TlsPaths};
 
 use super::host::{Host, done};
 use super::trust::Site;

@@ -5,14 +5,14 @@ use std::process::Command;
 use std::sync::Arc;
 
 use serde_json::Value;
-use strongroom::config::Config;
-use strongroom::proto::peer::{DescribeRequest, ReadIndexRequest};
-use strongroom::raft::network::peers::Peers;
-use strongroom::raft::types::Member;
-use strongroom::seal::NodeKey;
-use strongroom::server::{credential, load_tls};
-use strongroom::tls::ca::is_root_certificate;
-use strongroom::tls::{CertificateFacts, ExpectedPeer};
+use strongroom_config::Config;
+use strongroom_node::raft::network::peers::Peers;
+use strongroom_node::raft::types::Member;
+use strongroom_node::seal::NodeKey;
+use strongroom_node::server::{credential, load_tls};
+use strongroom_protocol::proto::peer::{DescribeRequest, ReadIndexRequest};
+use strongroom_protocol::tls::ca::is_root_certificate;
+use strongroom_protocol::tls::{CertificateFacts, ExpectedPeer};
 
 use super::authority::{YEAR_SECONDS, wait_until};
 use super::host::{Host, done, printed, text};

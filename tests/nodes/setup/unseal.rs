@@ -50,7 +50,7 @@ fn all_nodes_lose_their_identities_and_come_back_as_the_same_cluster() {
     let mut hosts = [first, second, third];
     hosts.iter_mut().for_each(Host::kill);
     hosts.iter().for_each(|host| fs::remove_file(host.at(KEY)).unwrap());
-    strongroom::private_file::write(&hosts[1].at(KEY), b"damaged", 0o600, false).unwrap();
+    strongroom_util::private_file::write(&hosts[1].at(KEY), b"damaged", 0o600, false).unwrap();
     hosts[2].set_identity_command(r#"command = ["false"]"#);
 
     for (host, code, flags) in [(&hosts[0], 2, ""), (&hosts[1], 2, ""), (&hosts[2], 1, "--no-tpm")] {
@@ -58,7 +58,7 @@ fn all_nodes_lose_their_identities_and_come_back_as_the_same_cluster() {
         host.refuses(host.health(), 75, ADVICE);
         let before = host.files();
         assert!(done(host.restore("--dry-run"))["origin"] == "unsealed" && host.files() == before);
-        let stranger = strongroom::seal::offline_identity().0;
+        let stranger = strongroom_node::seal::offline_identity().0;
         let (code, _) = failure(&run(host.restore("--identity - --yes"), stranger.expose_text().unwrap()));
         assert!(code == 2 && host.files() == before);
         if !flags.is_empty() {

@@ -30,6 +30,7 @@ pub struct ComplianceSettings {
     /// What agents may change, unless the group of their machine has its own value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub may_change: Option<MayChange>,
+    /// An added setting for tests.
     #[cfg(test)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub example_days: Option<u32>,

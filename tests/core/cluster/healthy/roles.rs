@@ -1,9 +1,11 @@
 //! The rights of each role at the gRPC port.
 
 use serde_json::json;
-use strongroom::client::{ClientError, ExemptionDecision};
-use strongroom::domain::values::ids::{KeyId, Role};
-use strongroom::proto::{Consistency, FindRequest, GetComplianceRequest, ReadAuditRequest, ReportRequest};
+use strongroom_client::{ClientError, ExemptionDecision};
+use strongroom_domain::values::ids::{KeyId, Role};
+use strongroom_protocol::proto::{
+    Consistency, FindRequest, GetComplianceRequest, ReadAuditRequest, ReportRequest,
+};
 use uuid::Uuid;
 
 use super::shared_cluster;
@@ -31,10 +33,10 @@ async fn each_role_can_do_over_the_ports_exactly_what_the_table_says() {
         let client = test.client_as(role, name, *node);
         let user = deposit(1).user;
         let find = FindRequest { machine: deposit(1).machine.to_string(), ..FindRequest::default() };
-        let dry_run = strongroom::proto::MembershipChange {
+        let dry_run = strongroom_protocol::proto::MembershipChange {
             dry_run: true,
-            change: Some(strongroom::proto::membership_change::Change::Transfer(
-                strongroom::proto::TransferLeader { to: None },
+            change: Some(strongroom_protocol::proto::membership_change::Change::Transfer(
+                strongroom_protocol::proto::TransferLeader { to: None },
             )),
             ..Default::default()
         };
@@ -62,7 +64,7 @@ async fn each_role_can_do_over_the_ports_exactly_what_the_table_says() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_role_has_exactly_its_rights_to_compliance_records() {
     let test = shared_cluster().await;
-    let (machine, now) = (deposit(21).machine, strongroom::raft::now().to_string());
+    let (machine, now) = (deposit(21).machine, strongroom_node::raft::now().to_string());
     let document =
         json!({"machine": machine.as_str(), "at": now, "policy": {"enforcement": "enforced"}, "volumes": []});
     let documents = [document.to_string()];
@@ -111,7 +113,10 @@ async fn an_end_user_sees_only_keys_of_machines_that_know_that_user() {
     for node in status.nodes {
         let (id, zone, api_address) = (node.id, node.zone.clone(), node.api_address.clone());
         assert!(!api_address.is_empty(), "a client finds its zone by the address");
-        assert_eq!(node, strongroom::proto::NodeStatus { id, zone, api_address, ..Default::default() });
+        assert_eq!(
+            node,
+            strongroom_protocol::proto::NodeStatus { id, zone, api_address, ..Default::default() }
+        );
     }
     let find = |machine: &str| FindRequest {
         machine: machine.to_owned(),

@@ -1,8 +1,8 @@
 //! Any node accepts a key, every node then has it, and a retry makes no second record.
 
-use strongroom::proto::escrow_service_client::EscrowServiceClient;
-use strongroom::proto::recovery_service_client::RecoveryServiceClient;
-use strongroom::proto::{Consistency, EscrowRequest, RecoverRequest};
+use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
+use strongroom_protocol::proto::recovery_service_client::RecoveryServiceClient;
+use strongroom_protocol::proto::{Consistency, EscrowRequest, RecoverRequest};
 use uuid::Uuid;
 
 use super::shared_cluster;

@@ -8,7 +8,7 @@ mod company;
 
 use std::collections::BTreeSet;
 
-use strongroom::domain::values::ids::Role;
+use strongroom_domain::values::ids::Role;
 
 use self::company::{Company, Export, TECHNICIAN, password};
 use super::*;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use strongroom::local_cluster::NodePlan;
+use strongroom_local_cluster::NodePlan;
 
 use crate::common::program;
 
