@@ -112,7 +112,7 @@ impl Client {
     /// What the compliance policy demands of `machine`, for its agent. A node before 0.2.0 cannot say, and the
     /// result is then the default: not enforced.
     pub async fn requirements(&self, machine: &MachineId) -> Result<Requirements, ClientError> {
-        // Its callers do not know `may_change`, so the node refuses an agent that it restricts.
+        // Its callers do not know `may_change`, so the node expresses that in the other fields.
         Ok(self.requirements_knowing(machine, "", None).await?.released)
     }
 

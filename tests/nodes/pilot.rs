@@ -54,10 +54,8 @@ async fn an_officer_stops_a_group_and_no_older_file_releases_it() {
     let told = async |known| agent.agent_requirements(&pc(), known).await.expect("told").may_change;
     text(set(STOPPED));
     assert_eq!(told(None).await, Some(MayChange::Nothing));
-    // An agent that does not know the modes would misread this policy. Its keys are accepted all the same.
-    let refused = agent.show_requirements(PC).await;
-    assert!(matches!(&refused, Err(ClientError::Conflict(_))), "{refused:?}");
-    agent.escrow(&Deposit { machine: pc(), ..deposit(1) }).await.expect("kept");
+    let older = agent.show_requirements(PC).await.expect("told");
+    assert!(!older.enforce && older.exempt, "as an agent of 0.2.0 asks");
     assert!(!agent.agent_requirements(&pc(), None).await.expect("told").released.is_exempt);
     let show =
         |more: &[&str]| test.strongroom("auditor", &[1], &[&["compliance", "policy", "show"], more].concat());

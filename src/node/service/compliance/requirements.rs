@@ -32,33 +32,10 @@ struct Answer {
 }
 
 impl Service {
-    /// As [`Service::read_requirements`], for gRPC. An agent that leaves `known_may_change` empty does not know the agent
-    /// modes, and follows MBAM's policy whatever `enforce` says. So it is refused a policy that restricts it.
-    pub async fn show_requirements(
-        &self,
-        caller: &Caller,
-        request: ShowRequirementsRequest,
-    ) -> Result<MachineRequirements, ServiceError> {
-        let is_reader = allows(caller.identity.role, Operation::ReadCompliance);
-        let would_misread = !is_reader && request.known_may_change.is_empty();
-        let told = self.read_requirements(caller, request).await?;
-        let is_restricted = told.may_change.parse().is_ok_and(|mode: MayChange| mode < MayChange::Everything);
-        if would_misread && (is_restricted || told.waits_for_unit) {
-            let error = ServiceError::failed_precondition(format!(
-                "this agent is too old for the compliance policy of {}, which limits what agents may change",
-                told.machine
-            ));
-            return Err(
-                error.with_hint("upgrade the agent. A program of your own must send known_may_change")
-            );
-        }
-        Ok(told)
-    }
-
     /// Returns what the compliance policy demands of a machine, which need not be known yet. It answers from
     /// this replica, so a fleet that asks in every round costs no quorum and no write. Only an answer that allows
     /// an agent more than its last one needs a quorum: a replica that lags must not release an agent that was stopped.
-    pub async fn read_requirements(
+    pub async fn show_requirements(
         &self,
         caller: &Caller,
         request: ShowRequirementsRequest,
@@ -91,6 +68,7 @@ impl Service {
             })
         };
         let mut answer = read(named.clone()).await?;
+        let is_older_agent = !is_reader && request.known_may_change.is_empty();
         if !is_reader
             && request.known_may_change == MayChange::UNSET
             && answer.told.may_change > Some(MayChange::Nothing)
@@ -112,6 +90,9 @@ impl Service {
         if waits_for_unit {
             told.postpone_encryption();
         }
+        // An agent of 0.2.0 follows MBAM's policy whatever `enforce` says. Only an exemption stops it.
+        told.released.is_exempt |= is_older_agent
+            && (waits_for_unit || told.may_change.is_some_and(|own| own < MayChange::Everything));
         Ok(MachineRequirements {
             group: group.filter(|_| is_reader).unwrap_or_default(),
             policy_version,

@@ -202,7 +202,7 @@ pub(super) async fn requirements(call: ApiCall) -> ApiResult {
     let is_reader = call.overseer().may(Operation::ReadCompliance);
     let caller = call.caller(if is_reader { Operation::ReadCompliance } else { Operation::ReportCompliance });
     let message = ShowRequirementsRequest { machine: call.http.id.clone(), ..Default::default() };
-    Ok(json_response(&call.service().read_requirements(&caller, message).await?))
+    Ok(json_response(&call.service().show_requirements(&caller, message).await?))
 }
 
 #[derive(Serialize, ToSchema)]
