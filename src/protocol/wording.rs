@@ -32,7 +32,9 @@ pub fn message(refusal: &Refusal) -> String {
 
 /// A `stored` text whose commands are safe to paste.
 pub fn with_quoted_commands(stored: &str) -> String {
-    let (mut text, mut rest) = (String::new(), stored);
+    // Up to feature level 12, a stored text has the former name of this command.
+    let stored = stored.replace("`strongroom key restore ", "`strongroom key accept ");
+    let (mut text, mut rest) = (String::new(), stored.as_str());
     while let Some((before, after)) = rest.split_once(OPENING) {
         // A user's name may contain a backtick, and no stored text has another command after such a name.
         let end = if after.starts_with("person ") { after.rfind('`') } else { after.find('`') };
@@ -68,6 +70,7 @@ mod tests {
     fn names_are_quoted_only_in_commands() {
         for (stored, displayed) in [
             ("A&B: `strongroom machine show A&B` lists", r#"A&B: `strongroom machine show "A&B"` lists"#),
+            ("`strongroom key restore 1`", "`strongroom key accept 1`"),
             ("`strongroom machine rename A$B -C`", r#"`strongroom machine rename -- 'A$B' "-C"`"#),
             (
                 r"`strongroom person release 'CORP\o'neil'`, so",
