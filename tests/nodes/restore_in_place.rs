@@ -8,11 +8,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use strongroom_client::{Client, ClientError, Deposit};
+use strongroom_config::Config;
 use strongroom_domain::audit::{self, AuditEvent};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
+use strongroom_node::raft::recovery::Allowed;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
+use strongroom_node::server::recover::{RecoverError, RecoveryOrder, recover};
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_store::directory::DataDir;
@@ -440,4 +443,16 @@ async fn a_quarantined_state_that_cannot_be_rebuilt_does_not_become_the_cluster(
     std::fs::write(data.join("quarantine.json"), "{").expect("written");
     std::fs::remove_dir_all(data.join("snapshots")).expect("removed");
     assert_refused(&test, 1, "the cluster cannot be restored from this node");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_another_cluster_than_the_confirmed_one_is_left_alone() {
+    let test = stopped_survivor().await;
+    let cluster = plan_of(&test, 1)["cluster"].as_str().expect("an id").to_owned();
+    let config = Config::load(&test.cluster.layout().node(1).expect("a node").config_path()).expect("valid");
+    let allowed = Allowed { losing_entries_of: [2].into(), ..Allowed::default() };
+    let order = RecoveryOrder { allowed, confirmed: Some(ClusterId(uuid::Uuid::new_v4())) };
+    let refusal = recover(&config, &order, None).await.err().expect("refused");
+    assert!(matches!(refusal, RecoverError::Unconfirmed(own) if own.to_string() == cluster), "{refusal}");
+    assert_eq!(plan_of(&test, 1)["cluster"], cluster);
 }

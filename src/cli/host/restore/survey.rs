@@ -209,6 +209,7 @@ mod tests {
             leader: None,
             quorum_age_ms: Some(61_000),
             unfit: None,
+            can_rebuild: true,
             in_doubt: false,
             membership: known,
         };

@@ -33,6 +33,7 @@ impl Survivor {
             leader: None,
             quorum_age_ms: None,
             unfit: directory.removal_mark().read()?.or(quarantine.map(|why| why.to_string())),
+            can_rebuild: false,
             in_doubt: true,
             membership,
         })

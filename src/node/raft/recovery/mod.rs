@@ -105,6 +105,7 @@ fn decode_survivor(described: DescribeResponse) -> Option<Survivor> {
         leader: described.leader,
         quorum_age_ms: described.quorum_age_ms,
         unfit: (!status.quarantine.is_empty()).then_some(status.quarantine),
+        can_rebuild: status.snapshot >= status.purged,
         in_doubt: !status.doubt.is_empty() || described.sees_two_histories,
         membership: decode_known_membership(described.membership.unwrap_or_default())?,
     })
@@ -197,6 +198,7 @@ impl Storage {
             leader: None,
             quorum_age_ms: None,
             unfit: self.quarantine.current().map(|why| why.to_string()),
+            can_rebuild: self.state_store.snapshots().newest().and_then(|file| file.position()) >= log.purged,
             in_doubt: self.doubt.current().is_some() || self.other_history.current().is_some(),
             membership: self.last_membership().await?,
         })

@@ -224,11 +224,7 @@ async fn make_plan(
     }
     let peers = Peers::new(node.tls.clone(), std::sync::Arc::default());
     let survey = survey(config.node_id, local, false, &peers).await;
-    let mut objections = objections(&survey, &node.directory, config, allowed)?;
-    let is_unfit = objections.iter().any(|objection| matches!(objection, Objection::Unfit(_)));
-    if !is_unfit && !can_rebuild(&node.storage)? {
-        objections.extend(survey.local.unfit.clone().map(Objection::Unfit));
-    }
+    let objections = objections(&survey, &node.directory, config, allowed)?;
     Ok(RecoveryPlan { survey, objections, begun: None, unread: Vec::new() })
 }
 
@@ -325,12 +321,6 @@ async fn run_alone(
     // The new cluster id is durable: the node may serve again.
     DataDir::open_or_create(&data_dir)?.remove_recovery_note()?;
     Ok(recovered)
-}
-
-/// Whether the snapshot and the log together have every entry.
-fn can_rebuild(storage: &Storage) -> Result<bool, StoreError> {
-    let snapshot = storage.state_store.snapshots().newest().and_then(|file| file.position());
-    Ok(snapshot >= storage.log.state().map_err(StoreError::Log)?.purged)
 }
 
 /// Rebuilds the state of a quarantined node from its snapshot and its log, which a quarantine does not doubt.

@@ -32,6 +32,8 @@ pub struct Survivor {
     pub quorum_age_ms: Option<u64>,
     /// Why its state cannot be used, if that is known: the node is quarantined or was removed.
     pub unfit: Option<String>,
+    /// Whether its state can be rebuilt: its files are intact, and its snapshot and its log together have every entry.
+    pub can_rebuild: bool,
     /// Whether it may have lost entries that it acknowledged, or knows a member with another history. Such a node does
     /// not count as a voter.
     pub in_doubt: bool,
@@ -215,9 +217,11 @@ impl Survey {
         if self.local.cluster.is_none() || !membership.members.contains_key(&self.node) {
             objections.push(Objection::NoMember);
         }
-        // The log of a quarantined node is intact, so it is better than nothing.
+        // A quarantine does not doubt the log, so a state that is rebuilt from it is better than nothing.
         let is_better = |other: &&Survivor| other.unfit.is_none() && other.last >= self.local.last;
-        if let Some(why) = self.local.unfit.as_ref().filter(|_| survivors.values().any(is_better)) {
+        if let Some(why) = &self.local.unfit
+            && (!self.local.can_rebuild || survivors.values().any(is_better))
+        {
             objections.push(Objection::Unfit(why.clone()));
         }
         for (node, asked) in &self.asked {

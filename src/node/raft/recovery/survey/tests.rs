@@ -23,6 +23,7 @@ fn survivor(id: NodeId, voters: NodeId, last: (u64, u64)) -> Survivor {
         leader: None,
         quorum_age_ms: None,
         unfit: None,
+        can_rebuild: true,
         in_doubt: false,
         membership: KnownMembership { voters: vec![(1..=voters).collect()], members },
     }
@@ -131,6 +132,13 @@ fn a_node_that_runs_or_is_no_member_is_refused() {
     survey.running = true;
     survey.local.membership.members.remove(&1);
     assert_eq!(objections(&survey), [Objection::Running, Objection::NoMember]);
+}
+
+#[test]
+fn a_wrong_state_that_cannot_be_rebuilt_is_refused() {
+    let mut survey = survey(1, 3, &[(1, (4, 90))]);
+    (survey.local.unfit, survey.local.can_rebuild) = (Some("its state differs".to_owned()), false);
+    assert_eq!(objections(&survey), [Objection::Unfit("its state differs".to_owned())]);
 }
 
 #[test]
