@@ -18,7 +18,7 @@ use crate::values::ids::{MachineId, Timestamp, UserName};
 /// Most users stored for a machine up to feature level 12. Beyond it, the one seen longest ago is forgotten.
 pub const USERS_PER_MACHINE_MAX: usize = 64;
 
-/// A computer. Over time, several [devices](crate::access::devices) may call under its name.
+/// A computer. Over time, several [devices](crate::access::records::devices) may call under its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineRecord {
     /// Its stable id.
