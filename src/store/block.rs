@@ -24,9 +24,6 @@ use super::memtable::RowChange;
 pub const BLOCK_MAX_BYTES: usize = 4 * 1024;
 /// Most bytes that a block may unpack to. No block is so large: a larger size is damage.
 const UNPACKED_MAX_BYTES: usize = 64 * 1024 * 1024;
-/// Most bytes that one compressed byte stands for: lengths continue in bytes that count up to 255 each (LZ4
-/// block format).
-const EXPANSION_MAX: usize = 255;
 /// Greater than every key: no table has this number.
 pub const LAST_BOUND: &[u8] = &[u8::MAX];
 /// The lengths of key and value in front of a row, of four bytes each.
@@ -56,8 +53,8 @@ impl Block {
     /// Unpacks a block that a [`Packer`] made.
     pub fn unpack(packed: &[u8]) -> Result<Self, StoreError> {
         let (size, compressed) = block::uncompressed_size(packed).map_err(damaged)?;
-        // Checked before memory is allocated: a few damaged bytes must not cost as much as the largest block.
-        if size > UNPACKED_MAX_BYTES.min(compressed.len().saturating_mul(EXPANSION_MAX)) {
+        // Checked before memory is allocated.
+        if size > UNPACKED_MAX_BYTES {
             return Err(damaged(format_args!("it claims an impossible size of {size} bytes")));
         }
         let rows = block::decompress(compressed, size).map_err(damaged)?;
@@ -231,10 +228,11 @@ mod tests {
     #[test]
     fn a_size_that_so_few_bytes_cannot_have_is_damage() {
         let (_, mut packed) = Packer::default().pack(&[(&b"key"[..], &b"value"[..])], LAST_BOUND).remove(0);
-        let size = (packed.len() - 4) * EXPANSION_MAX;
+        // One compressed byte stands for at most 255.
+        let size = (packed.len() - 4) * 255;
         packed[..4].copy_from_slice(&(size as u32 + 1).to_le_bytes());
         let why = Block::unpack(&packed).map(drop).unwrap_err().to_string();
-        assert!(why.contains("it claims an impossible size"), "{why}");
+        assert!(why.contains("larger than the compressed data can decompress to"), "{why}");
     }
 
     proptest! {
