@@ -138,6 +138,8 @@ fn acknowledge_in_odd_orders(mutation: Option<Mutation>) -> Outcome {
         for round in 0..ROUNDS {
             if round == ROUNDS / 3 {
                 faults::heal(&world).await;
+                // The last round may have left a leader without its lease, which rightly refuses a change.
+                settle(&world, &clients).await;
                 enter_joint(&world, &[6, 7]).await;
                 voters.extend([6, 7]);
             }
