@@ -6,7 +6,7 @@ use serde::Serialize;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
-use strongroom_protocol::proto::{FailingDuty, RevealWave, RoundTrip, WarningStep};
+use strongroom_protocol::proto::{FailingDuty, RevealWave, WarningStep};
 
 use super::global::AsNode;
 use super::output::{age, cell, counted, facts, table, wrapped};
@@ -31,11 +31,7 @@ pub(super) struct StatusCommand {
 impl StatusCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let status = self.how.ask(global, async |client| client.status().await).await?;
-        let (steps, wave) = (status.steps.as_slice(), status.wave.as_ref());
-        let report = StatusReport::of(&status).with(&status.round_trips);
-        let report = StatusReport { steps, wave, shows_all_steps: self.steps, ..report }
-            .with_duties(&status.failing_duties)
-            .with_advice(&status.advice);
+        let report = StatusReport { shows_all_steps: self.steps, ..StatusReport::of(&status) };
         printer.result(&report, || report.text())
     }
 }
@@ -135,7 +131,18 @@ struct NodeProgress {
 impl<'a> StatusReport<'a> {
     fn of(status: &'a StatusResponse) -> Self {
         let committed = status.nodes.iter().map(|node| node.committed).max().unwrap_or(0);
-        let nodes: Vec<_> = status.nodes.iter().map(|node| NodeReport::of(node, committed)).collect();
+        let mut nodes: Vec<_> = status.nodes.iter().map(|node| NodeReport::of(node, committed)).collect();
+        for node in &mut nodes {
+            let trips = status.round_trips.iter().filter(|trip| trip.from == node.id);
+            node.round_trips_ms = trips.map(|trip| (trip.to, trip.ms)).collect();
+            let failing = status.failing_duties.iter().filter(|duty| duty.node == node.id);
+            node.failing_duties =
+                Vec::from_iter(failing.map(|FailingDuty { name, error, since_ms, .. }| DutyReport {
+                    name,
+                    error,
+                    since: Timestamp(*since_ms).to_string(),
+                }));
+        }
         let tolerated = usize::try_from(status.failure_tolerance).unwrap_or(usize::MAX);
         Self {
             cluster: known(&status.cluster),
@@ -148,37 +155,15 @@ impl<'a> StatusReport<'a> {
                 .filter(|_| status.health != "no-quorum"),
             health: known(&status.health),
             warnings: &status.warnings,
-            steps: &[],
+            steps: &status.steps,
             shows_all_steps: false,
-            advice: Vec::from_iter(NodeStatus::advice(&status.nodes)),
-            wave: None,
+            advice: NodeStatus::advice(&status.nodes).into_iter().chain(status.advice.clone()).collect(),
+            wave: status.wave.as_ref(),
             feature_level: (status.feature_level > 0).then_some(status.feature_level),
             keyring: status.keyring.as_ref(),
             backup: status.backup,
             nodes,
         }
-    }
-
-    fn with(mut self, round_trips: &[RoundTrip]) -> Self {
-        for node in &mut self.nodes {
-            let own = round_trips.iter().filter(|trip| trip.from == node.id);
-            node.round_trips_ms = own.map(|trip| (trip.to, trip.ms)).collect();
-        }
-        self
-    }
-
-    fn with_duties(mut self, failing: &'a [FailingDuty]) -> Self {
-        for FailingDuty { node, name, error, since_ms } in failing {
-            if let Some(node) = self.nodes.iter_mut().find(|listed| listed.id == *node) {
-                node.failing_duties.push(DutyReport { name, error, since: Timestamp(*since_ms).to_string() });
-            }
-        }
-        self
-    }
-
-    fn with_advice(mut self, advice: &[String]) -> Self {
-        self.advice.extend_from_slice(advice);
-        self
     }
 
     /// The warnings, each with its first step unless that was given already. A pause explains all other warnings.

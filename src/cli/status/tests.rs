@@ -2,6 +2,8 @@
 
 use strongroom_protocol::proto::KeyringStatus;
 
+use strongroom_protocol::proto::RoundTrip;
+
 use super::*;
 
 /// A node with a value of its own in every field, if it is reachable.
@@ -104,7 +106,8 @@ fn the_status_is_printed_as_ever() {
     let alone = StatusResponse { answered_by: 2, ..StatusResponse::default() };
     let printed = [status(), alone].map(|status| {
         let trips = [RoundTrip { from: 1, to: 2, ms: 0 }, RoundTrip { from: 2, to: 1, ms: 300 }];
-        let report = StatusReport::of(&status).with(&trips);
+        let status = StatusResponse { round_trips: trips.into(), ..status };
+        let report = StatusReport::of(&status);
         format!("{}\n{:#}\n", report.text(), serde_json::to_value(&report).unwrap())
     });
     assert_eq!(printed.concat(), include_str!("status.txt"));
@@ -148,7 +151,8 @@ fn each_warning_has_its_first_step_once_and_a_pause_hides_the_other_warnings() {
 fn a_failing_duty_is_listed_with_its_node() {
     let (status, since_ms) = (status(), 1_700_000_000_000);
     let failing = [FailingDuty { node: 2, name: "census".into(), error: "no space".into(), since_ms }];
-    let json = serde_json::to_value(StatusReport::of(&status).with_duties(&failing)).unwrap();
+    let status = StatusResponse { failing_duties: failing.into(), ..status };
+    let json = serde_json::to_value(StatusReport::of(&status)).unwrap();
     let since = Timestamp(since_ms).to_string();
     let expected = serde_json::json!([{ "name": "census", "error": "no space", "since": since }]);
     assert_eq!(json["nodes"][1]["failing_duties"], expected);
@@ -158,7 +162,8 @@ fn a_failing_duty_is_listed_with_its_node() {
 #[test]
 fn the_advice_of_the_node_is_shown_and_is_no_warning() {
     let (status, advice) = (status(), ["two-person control is off".to_owned()]);
-    let report = StatusReport::of(&status).with_advice(&advice);
+    let status = StatusResponse { advice: advice.to_vec(), ..status };
+    let report = StatusReport::of(&status);
     assert!(report.text().contains("\nadvice: two-person control is off\n"), "{}", report.text());
     assert_eq!((report.advice.last(), report.warnings.len()), (advice.last(), status.warnings.len()));
 }

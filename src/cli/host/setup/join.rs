@@ -89,8 +89,7 @@ impl JoinCommand {
             host.start_service()?;
             member = Some(wait_until_member(&config, global).await?);
         }
-        let (status, advice) = member.unzip();
-        print(&config, status.as_ref(), &advice.unwrap_or_default(), host, printer)
+        print(&config, member.as_ref(), host, printer)
     }
 
     async fn enrol(&self, token: &Token, host: &mut Host, global: &Global) -> Result<Config, Failure> {
@@ -206,10 +205,7 @@ async fn is_of_own_cluster(token: &Token, config: &Config, global: &Global) -> R
 }
 
 /// Asks to be added, as the service does too. Only the answer says why that fails.
-async fn wait_until_member(
-    config: &Config,
-    global: &Global,
-) -> Result<(StatusResponse, Vec<String>), Failure> {
+async fn wait_until_member(config: &Config, global: &Global) -> Result<StatusResponse, Failure> {
     let directory = credential::stored(config).and_then(|stored| stored.directory).unwrap_or_default();
     let members = Client::new(Client::addresses(&directory.endpoints), load_tls(config)?, global.options())?;
     let deadline = Instant::now() + ADMISSION_TIMEOUT;
@@ -236,16 +232,15 @@ async fn wait_until_member(
     }
 }
 
-/// The status and its advice, once `node` has compared its state with those of the others. An operator looks at `status` next.
-async fn compared_status(members: &Client, node: NodeId) -> Result<(StatusResponse, Vec<String>), Failure> {
+/// The status, once `node` has compared its state with those of the others. An operator looks at `status` next.
+async fn compared_status(members: &Client, node: NodeId) -> Result<StatusResponse, Failure> {
     let deadline = Instant::now() + COMPARISON_TIMEOUT;
     loop {
         let status = members.status().await?;
         if Instant::now() >= deadline
             || !status.nodes.iter().any(|own| own.id == node && own.agreement == "unknown")
         {
-            let advice = status.advice.clone();
-            return Ok((status, advice));
+            return Ok(status);
         }
         tokio::time::sleep(COMPARISON_POLL).await;
     }
@@ -255,10 +250,10 @@ async fn compared_status(members: &Client, node: NodeId) -> Result<(StatusRespon
 fn print(
     config: &Config,
     status: Option<&StatusResponse>,
-    advice: &[String],
     host: &Host,
     printer: Printer,
 ) -> Result<(), Failure> {
+    let advice = status.map_or(&[][..], |status| &status.advice);
     let is_voter =
         status.map(|status| status.nodes.iter().any(|node| node.id == config.node_id && node.voter));
     let document = json!({
