@@ -26,7 +26,7 @@ impl AuditRecord {
 
 /// The hash of a record that version 0.1.0 could have written. This must be `None` for any other record: one with
 /// a new event, one with a subject, and one with a role or a name that 0.1.0 refuses.
-pub(super) fn hash_of_fields(record: &AuditRecord) -> Option<[u8; 32]> {
+pub(crate) fn hash_of_fields(record: &AuditRecord) -> Option<[u8; 32]> {
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
     let event = event.released()?;
     let Facts { actor, came_in, .. } = Facts::of(event);
@@ -219,4 +219,43 @@ fn hash_event(event: &AuditEvent, canonical: Canonical) -> Option<Canonical> {
 
 fn hash_place(place: &JournalPlace, canonical: Canonical) -> Canonical {
     canonical.uuid(place.journal).number(place.sequence)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::audit::tests::{chain, every_event};
+    use crate::values::ids::{Identity, MachineId, Role, UserName};
+
+    /// The golden export only grows, so its first lines are those of version 0.1.0.
+    #[test]
+    fn only_the_events_of_the_first_version_are_hashed_field_by_field() {
+        for record in chain(&every_event()) {
+            assert_eq!(hash_of_fields(&record.to_latest()).is_some(), record.sequence <= 39, "{record:?}");
+        }
+    }
+
+    /// If this fails, make `hash_of_fields` return `None` for records with the new roles or names. Otherwise older
+    /// programs call those records "altered".
+    #[test]
+    fn the_roles_and_names_that_are_accepted_are_those_that_the_hash_provides_for() {
+        let roles = "agent auditor helpdesk helpdesk-advanced importer node officer operator self-service";
+        assert_eq!(Role::ALL.map(Role::as_str).join(" "), roles);
+        let accepted = |is_accepted: fn(String) -> bool| -> String {
+            " !\"#$%&'()*+,-./:;<=>?@[\\]^_`{|}~ë"
+                .chars()
+                .filter(|sign| is_accepted(format!("a{sign}b")))
+                .collect()
+        };
+        assert_eq!(
+            accepted(|name| format!("spiffe://acme/helpdesk/{name}").parse::<Identity>().is_ok()),
+            "'-._ë"
+        );
+        assert_eq!(
+            accepted(|name| format!("spiffe://acme/self-service/a/{name}").parse::<Identity>().is_ok()),
+            "'-._ë"
+        );
+        assert_eq!(accepted(|name| MachineId::try_from(name).is_ok()), "!#$%&'()-.@^_{}~ë");
+        assert_eq!(accepted(|name| UserName::try_from(name).is_ok()), "\\");
+    }
 }

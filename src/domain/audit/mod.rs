@@ -15,7 +15,6 @@
 //! | [`query`] | reads the trail in pages |
 //! | `whereabouts` | the machines that the key of a reveal has belonged to |
 //! | `earlier_releases` | the leavers of level 12, whom only the trail knows |
-//! | [`readers`] | which released programs can check a record |
 //! | [`journal`] | the decisions of a node without a quorum |
 //! | [`key_requests`] | recent requests for keys, and what became of them |
 //! | [`notify`] | how far each receiver of notifications has come in the trail |
@@ -36,7 +35,6 @@ pub mod line;
 pub mod lookup;
 pub mod notify;
 pub mod query;
-pub mod readers;
 pub(crate) mod whereabouts;
 
 use std::fmt;

@@ -7,7 +7,6 @@ use crate::access::credentials::source::Source;
 use crate::audit::context::{PolicyVersion, approver_of};
 use crate::audit::evidence::PeriodRecords;
 use crate::audit::query::{Filter, Window};
-use crate::audit::readers::Reader;
 use crate::audit::{AuditEvent, BrokenChain, ChainHead, expiry, line};
 use crate::latest;
 use crate::reports::AuditedRequest;
@@ -188,13 +187,6 @@ impl<'a> AuditedRequest<'a> {
     /// The request in `record`, if that is one.
     pub fn of(record: &'a AuditRecord) -> Option<Self> {
         Self::in_event(&record.event, record.sequence, record.at, &record.by, &record.source)
-    }
-}
-
-impl Reader {
-    /// Whether this program can check `record`.
-    pub fn can_check(self, record: &AuditRecord) -> bool {
-        record.to_latest().is_readable_by(self)
     }
 }
 

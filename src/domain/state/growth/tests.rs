@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use super::*;
 use crate::access::credentials::scope::Scope;
+use crate::audit::hash::hash_of_fields;
 use crate::audit::kind::EventKind;
 use crate::audit::latest::AuditRecord;
 use crate::audit::query::{Filter, Window};
-use crate::audit::readers::Reader;
 use crate::audit::{self, ChainHead, follow_stored, line, notify};
 use crate::command::latest::{AddedAction, StoredCommand};
 use crate::command::{Action, Reply, SetPolicy};
@@ -103,7 +103,7 @@ fn an_added_event_is_chained_exported_found_and_expired() {
     assert!(
         line::link(&text).unwrap().genuine && !line::link(&text.replace("PC-0001", "PC-2")).unwrap().genuine
     );
-    assert!(notify::is_event("example-noted") && !record.is_readable_by(Reader::SecondRelease));
+    assert!(notify::is_event("example-noted") && hash_of_fields(record).is_none());
 
     // A released program follows the chain through it, in the state and in an export.
     let released = reports::lookup::audit(rows, 0, usize::MAX).unwrap();

@@ -149,7 +149,7 @@ fn records_carry_the_subject_and_wider_names_and_verify_as_text() {
             (&"192.0.2.7".into(), &serde_json::json!(by.1.subject()))
         );
         assert!(line::parse(&text).is_ok_and(|read| read.genuine && read.record == record));
-        assert!(!crate::audit::readers::Reader::SecondRelease.can_check(&record));
+        assert!(crate::audit::hash::hash_of_fields(&record.to_latest()).is_none());
     }
 }
 
