@@ -44,7 +44,9 @@ async fn a_backup_under_load_restores_every_key_up_to_its_index() {
     let restored = done(&test, RESTORE);
     assert_ne!(restored["cluster"], backup["cluster"]);
     let start = restored["next"][0].as_str().expect("a step");
-    assert!(start.contains("strongroom server --config ") && start.ends_with("node-1/node.toml"), "{start}");
+    let config = test.dir.path().canonicalize().expect("there").join("node-1/node.toml");
+    let command = strongroom_util::shell::command("strongroom server --config {}", &[&config.display()]);
+    assert!(start.ends_with(&command), "{start}");
     test.cluster.form().await.expect("the other two join under their old ids");
     for node in ALL {
         assert_all_held(&test, node, &before).await;
