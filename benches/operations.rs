@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
@@ -17,6 +16,7 @@ use strongroom_protocol::proto::{
     DemoteMember, MembershipChange, PromoteMember, RemoveMember, ReplaceMember, TransferLeader,
 };
 use strongroom_testing::{self as common, TestCluster, deposit};
+use strongroom_values::ids::NodeId;
 use tokio::task::JoinSet;
 
 /// Default number of machines.

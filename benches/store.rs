@@ -8,15 +8,15 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Escrow};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{Identity, KeyId, RequestId, Role, Timestamp};
-use strongroom_domain::values::sealed::{Fingerprint, Sealed};
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::testing::logged;
 use strongroom_store::format::{self, Payload};
 use strongroom_store::log::{Log, LogOptions};
 use strongroom_store::snapshot::Snapshots;
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
 use strongroom_testing::sample::initialization;
+use strongroom_values::ids::{Identity, KeyId, LogPosition, RequestId, Role, Timestamp};
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
@@ -96,8 +96,8 @@ fn command(request: u64, role: Role, action: Action) -> Command {
         request: RequestId(Uuid::from_u128(request.into())),
         at: Timestamp(request),
         by: Identity::new("acme".parse().expect("a name"), role, "1").expect("an identity"),
-        source: Source { node: 1, address: String::new() },
-        action,
+        source: Source { node: 1, address: String::new() }.into(),
+        action: action.into(),
     }
 }
 
@@ -120,7 +120,7 @@ fn escrow(number: u64) -> Vec<u8> {
         fingerprint: Fingerprint(fingerprint),
         user: Some(format!(r"CORP\user{number}").parse().expect("a user")),
     };
-    format::encode(&command(number, Role::Importer, Action::Escrow(escrow)))
+    format::encode(&logged(&command(number, Role::Importer, Action::Escrow(escrow))))
 }
 
 struct Bed {
@@ -139,7 +139,7 @@ impl Bed {
             StateStore::open(&dir.path().join("base"), &StateStoreOptions::default(), snapshots, &log);
         let mut bed =
             Self { state_store: state_store.expect("a state store"), next: 0, _dir: dir, _log: log };
-        bed.apply(&format::encode(&command(0, Role::Node, initialization())));
+        bed.apply(&format::encode(&logged(&command(0, Role::Node, initialization()))));
         bed
     }
 

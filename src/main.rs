@@ -12,5 +12,5 @@ fn main() -> ExitCode {
     // distributions hand them out unasked. A kernel that refuses this call only costs that memory.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    strongroom::cli::run(std::env::args_os())
+    strongroom_cli::run(std::env::args_os())
 }

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use strongroom_client::Client;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::ReportRequest;
+use strongroom_values::ids::NodeId;
 use tokio_postgres::{Row, Statement};
 
 use crate::bed::Size;

@@ -4,7 +4,7 @@ use std::io::Read as _;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_values::ids::{NodeId, Timestamp};
 use tokio::task::spawn_blocking;
 
 use crate::common::TestCluster;

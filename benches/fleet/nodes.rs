@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use crate::common::{ALL, TestCluster};
 use crate::headline::{Headline, Unit};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt as _, stream};
 use strongroom_client::ExemptionDecision;
 use strongroom_domain::reports::census::LineOrder;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_values::ids::{NodeId, Timestamp};
 
 use crate::bed::Size;
 use crate::common::TestCluster;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_values::ids::{NodeId, Timestamp};
 
 use crate::bed::Size;
 use crate::common::TestCluster;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use strongroom_benches::restart::{Started, start};
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use crate::bed::Size;
 use crate::common::{ALL, TestCluster};

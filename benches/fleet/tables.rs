@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use futures_util::SinkExt as _;
 use strongroom_domain::reports::search::term::fold;
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
 use tokio_postgres::Client;
 
 use crate::bed::Size;

@@ -12,8 +12,8 @@ use strongroom_benches::payload;
 use strongroom_benches::trust::tcp;
 use strongroom_benches::visitor::Visitor;
 use strongroom_client::Client;
-use strongroom_domain::values::ids::{NodeId, Role};
 use strongroom_testing::{ALL, others};
+use strongroom_values::ids::{NodeId, Role};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 

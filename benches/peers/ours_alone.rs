@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::{Consistency, FindRequest};
+use strongroom_values::ids::NodeId;
 
 use crate::common::{ALL, SOON};
 use crate::disk::Disk;

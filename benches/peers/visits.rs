@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use strongroom_client::{ClientOptions, EndpointAddress, Preference};
-use strongroom_domain::values::ids::{MachineId, Role};
 use strongroom_protocol::tls::{Tls, TlsPaths};
+use strongroom_values::ids::{MachineId, Role};
 
 use crate::common::ALL;
 use crate::load::Client;

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream;
 use strongroom_client::{BulkAnswer, ClientError, Deposit, MachineNoted};
-use strongroom_domain::machines::inventory::{Description, ImportedMachine};
-use strongroom_domain::machines::reported::words::MachineType;
-use strongroom_domain::values::ids::UserName;
-use strongroom_domain::values::secrets::{SecretKind, bitlocker};
+use strongroom_values::ids::UserName;
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::secrets::{SecretKind, bitlocker};
+use strongroom_values::words::MachineType;
 use tokio::task::JoinSet;
 
 use crate::common::{ALL, TestCluster};

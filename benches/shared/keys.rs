@@ -1,6 +1,6 @@
 //! The ids of the recovery keys of many machines.
 
-use strongroom_domain::values::ids::KeyId;
+use strongroom_values::ids::KeyId;
 use uuid::Builder;
 
 /// The id of a recovery key of machine `n`. `volume` is 0 or 1; 2 stands for a key that was never in escrow.

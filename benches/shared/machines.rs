@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
 
 use crate::keys::key;
 

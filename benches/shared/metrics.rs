@@ -1,6 +1,6 @@
 //! Metrics of a node.
 
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use crate::common::{TestCluster, try_page};
 

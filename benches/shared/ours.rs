@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::stream;
 use strongroom_client::{BulkAnswer, ClientError};
-use strongroom_domain::values::ids::{NodeId, Role};
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_values::ids::{NodeId, Role};
 use tempfile::TempDir;
 
 use crate::common::{ALL, TestCluster};

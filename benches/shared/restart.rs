@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::LocalClusterError;
+use strongroom_values::ids::NodeId;
 
 use crate::common::{ALL, TestCluster, try_page};
 use crate::metrics::{metric, try_metric};

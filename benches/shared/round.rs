@@ -22,7 +22,7 @@ impl Round {
             cluster: String::new(),
             machine: payload::deposit(number).machine,
             document: String::new(),
-            own: AgentReport::default(),
+            own: AgentReport::default().to_json(),
             may_change: None,
             receipts: Vec::new(),
         };
@@ -59,7 +59,7 @@ impl Round {
         for place in [0, 1] {
             client.confirm_key(&self.quiet.machine, key(self.number, place)).await?;
         }
-        let stored = client.put_agent_report(&self.quiet.document, Some(&self.quiet.own)).await?;
+        let stored = client.put_agent_report(&self.quiet.document, &self.quiet.own).await?;
         self.quiet.cluster = stored.cluster;
         Ok(())
     }

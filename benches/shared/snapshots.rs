@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use strongroom_client::Client;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_values::ids::{NodeId, Timestamp};
 
 use crate::common::{ALL, TestCluster};
 use crate::steady::{Steady, Tally};

@@ -5,10 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use hyper_util::rt::TokioIo;
-use strongroom_domain::values::ids::Role;
 use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest, Issued};
 use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
 use strongroom_util::error::chain;
+use strongroom_values::ids::Role;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint, Uri};

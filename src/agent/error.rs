@@ -5,9 +5,9 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use strongroom_client::ClientError;
-use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::tls::TlsError;
 use strongroom_util::error::{sentence, without_number};
+use strongroom_values::ids::Invalid;
 
 const ADMINISTRATOR: &str = if cfg!(windows) { "administrator" } else { "root" };
 const SYSTEM_LOG: &str = if cfg!(windows) { "the System event log" } else { "`journalctl -k`" };

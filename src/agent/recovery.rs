@@ -1,8 +1,8 @@
 //! How long a revealed key waits for its user. The limit is the same on every system.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::values::ids::{KeyId, Timestamp};
-use strongroom_domain::values::tally::{DAY_MS, HOUR_MS};
+use strongroom_values::ids::{KeyId, Timestamp};
+use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
 /// The last hours before the deadline begin only when a round runs. So a user who starts the computer after days is still
 /// asked.

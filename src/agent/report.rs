@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 
 use strongroom_domain::latest::AgentReport;
-use strongroom_domain::machines::reported::facts::{
-    ERROR_TEXT_MAX_BYTES, TEXT_MAX_BYTES, USERS_MAX, VOLUMES_MAX,
-};
-use strongroom_domain::machines::reported::words::{MachineType, TpmState};
+use strongroom_domain::machines::reported::facts::{ERROR_TEXT_MAX_BYTES, VOLUMES_MAX};
 use strongroom_domain::machines::reported::{
     ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,
 };
-use strongroom_domain::order::Order as _;
-use strongroom_domain::values::ids::{MachineId, UserName, is_plain};
-use strongroom_domain::values::secrets::check_is_none;
+use strongroom_values::ids::{MachineId, UserName, is_plain};
+use strongroom_values::limits::{TEXT_MAX_BYTES, USERS_MAX};
+use strongroom_values::order::Order as _;
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::words::{MachineType, TpmState};
 
 use super::error::{AgentError, AgentErrorKind};
 use super::now;

@@ -1,12 +1,13 @@
 //! One round: work on each volume, and report. A problem with one volume does not hold up the others.
 
+use strongroom_values::order::Order as _;
+
 use super::AgentErrorKind::{Away, Denied, NeedsPerson};
 use super::error::about;
 use super::report::{self, Description};
 use super::state::{AgentState, ManagedVolume, StateDir};
 use super::uplink::Cluster;
 use super::{AgentError, now};
-use strongroom_domain::order::Order as _;
 
 /// What one kind of disk encryption does in a round.
 pub(crate) trait Driver {

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::latest::MayChange;
 use strongroom_domain::machines::reported::facts::VOLUMES_MAX;
-use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
-use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_util::{private_file, shell};
+use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::requirements::MayChange;
+use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use super::bitlocker::BitLockerVolume;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use strongroom_domain::values::ids::{Invalid, Timestamp};
 use strongroom_protocol::proto::Consistency;
+use strongroom_values::ids::{Invalid, Timestamp};
 
 /// The state that answers a read.
 #[derive(Debug, Args)]

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use strongroom_domain::values::ids::KeyId;
 use strongroom_protocol::proto;
+use strongroom_values::ids::KeyId;
 
 use super::output::table;
 use super::{Exit, Failure, Global, Printer, input};

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use strongroom_client::Deposit;
-use strongroom_domain::values::ids::{KeyId, LOCAL_DOMAIN, MachineId, UserName, VolumeId};
-use strongroom_domain::values::secrets::{self, FoundSecret, SecretKind};
+use strongroom_values::ids::{KeyId, LOCAL_DOMAIN, MachineId, UserName, VolumeId};
+use strongroom_values::secrets;
+use strongroom_values::secrets::{FoundSecret, SecretKind};
 
 use super::import::waiting;
 use super::{Failure, Global, OutputFormat, Printer, input, receipt};

@@ -1,17 +1,16 @@
 //! Failures of commands, and their exit codes. `host/failure.rs` has those of the errors of a node.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::process::ExitCode;
+use std::{fmt, io};
 
 use serde::Serialize;
 use strongroom_agent::{AgentError, AgentErrorKind};
 use strongroom_client::ClientError;
-use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::metadata::APPROVAL_KEY;
 use strongroom_protocol::tls::TlsError;
 use strongroom_util::error::{chain, sentence, without_number};
+use strongroom_values::ids::Invalid;
 use uuid::Uuid;
 
 use super::output::OutputFormat;

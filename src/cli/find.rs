@@ -6,9 +6,9 @@ use clap::{ArgGroup, Args};
 use strongroom_domain::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
 use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::{Shape, Term};
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, VolumeId};
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto;
+use strongroom_values::ids::{Invalid, KeyId, MachineId, VolumeId};
+use strongroom_values::secrets::SecretKind;
 
 use super::args::ReadArgs;
 use super::output::{WIDTH, facts, freshness, minute, table, term};

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use clap::Args;
 use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress, Preference};
-use strongroom_domain::values::ids::{Invalid, Role};
 use strongroom_protocol::tls::ca::{CA_CERTIFICATE_FILE, FORMER_CA_FILE};
 use strongroom_protocol::tls::{Tls, TlsPaths, TrustAnchors};
 use strongroom_util::error::chain;
+use strongroom_values::ids::{Invalid, Role};
 
 use super::{Exit, Failure, OutputFormat, Printer, expiry, host, profile, system};
 

@@ -5,9 +5,9 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SECRET_MAX_BYTES;
-use strongroom_domain::values::text::Utf8;
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::SECRET_MAX_BYTES;
+use strongroom_values::text::Utf8;
 use zeroize::Zeroizing;
 
 use super::failure::{Exit, Failure};

@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 use strongroom_domain::keys::prefix::KeyIdPrefix;
-use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::ChangeKeyRequest;
+use strongroom_values::ids::MachineId;
 
 use super::host::HostKeyCommand;
 use super::machine::text::print;

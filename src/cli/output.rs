@@ -7,9 +7,9 @@ use clap::ValueEnum;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
-use strongroom_domain::values::ids::{Identity, Role, Timestamp};
-use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto;
+use strongroom_values::ids::{Identity, Role, Timestamp};
+use strongroom_values::secrets::check_is_none;
 
 use super::failure::Failure;
 

@@ -11,8 +11,8 @@ use strongroom_domain::access::approvals::PURGE_DAYS_MIN;
 use strongroom_domain::latest;
 use strongroom_domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
 use strongroom_domain::state::StateError;
-use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::proto;
+use strongroom_values::text::Utf8;
 
 use super::args::ConsistencyArgs;
 use super::output::{facts, freshness, minute, shown_path, who};
@@ -176,9 +176,7 @@ fn settings(policy: &Policy) -> Vec<(&'static str, String)> {
     } = policy;
     let kinds_of = |kinds: &[_]| match kinds {
         [] => "nothing".to_owned(),
-        kinds if kinds.len() == strongroom_domain::values::secrets::SecretKind::ALL.len() => {
-            "every kind".to_owned()
-        }
+        kinds if kinds.len() == strongroom_values::secrets::SecretKind::ALL.len() => "every kind".to_owned(),
         kinds => lines(kinds.iter()),
     };
     let limit = |hour: Option<u32>, day: Option<u32>| {

@@ -13,8 +13,6 @@ use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress};
 use strongroom_domain::access::approvals::request::key_fingerprint;
-use strongroom_domain::values::ids::Role;
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::proto::{Credential, DeviceCertificate, Directory};
 use strongroom_protocol::tls::ca::{FORMER_CA_FILE, RequestedKey, is_root_certificate};
@@ -22,6 +20,8 @@ use strongroom_protocol::tls::{
     AUTHORITIES_MAX, CertificateFacts, DeviceKey, Tls, TlsError, TlsPaths, Token, TrustAnchors, pem,
 };
 use strongroom_util::{net, private_file};
+use strongroom_values::ids::Role;
+use strongroom_values::secret::Secret;
 
 use super::{Exit, Failure, Global, Printer, input, system};
 

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use serde::Serialize;
 use serde_json::{Value, json};
-use strongroom_domain::values::json::fault;
 use strongroom_protocol::signed::StatementError;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use strongroom_protocol::tls::{CertificateFault, TlsError};
 use strongroom_util::error::chain;
+use strongroom_values::json::fault;
 
 use super::output::{facts, shown_path, who};
 use super::whole_file::{IfExists, WholeFile};

@@ -9,13 +9,13 @@ use serde_json::Value;
 use strongroom_client::{Client, RecoveredKey};
 use strongroom_domain::keys::prefix::KeyIdPrefix;
 use strongroom_domain::policy::ticket;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto;
 use strongroom_protocol::proto::RevealWarning;
 use strongroom_protocol::proto::json::RevealDetails;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
+use strongroom_values::ids::{Invalid, KeyId, MachineId};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::SecretKind;
 use zeroize::Zeroizing;
 
 use super::output::{OutputFormat, facts, freshness, line, minute, wrapped};
@@ -219,9 +219,7 @@ fn write_receipt(file: WholeFile, recovered: &RecoveredKey) -> Result<(), Failur
     let Some(signed) = &recovered.receipt else {
         let message = "the key was revealed, but the node sent no receipt, so the --receipt-out file was \
             not written";
-        return Err(Failure::failed(message).with_hint(
-            "the node runs an older version that does not sign these receipts. Upgrade the nodes",
-        ));
+        return Err(Failure::failed(message).with_hint("use the same version of Strongroom as the nodes"));
     };
     receipt::write(file, signed).map_err(|error| {
         let message = format!(

@@ -3,10 +3,10 @@
 use strongroom_client::ClientError;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::latest::Reason;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::metadata::{DENIAL_KEY, EXPLANATION_KEY};
 use strongroom_protocol::proto::RevealWarning;
 use strongroom_util::error::sentence;
+use strongroom_values::ids::Timestamp;
 
 use super::Failure;
 
@@ -26,10 +26,7 @@ pub(super) fn caution_text(stranger: &str, caution: &RevealWarning) -> Option<St
         None | Some(Reason::NoUser) => Some(format!("{stranger} is not recorded as a user of this key")),
         Some(reason) => {
             let order = if reason.is_decided() { ";\ndo not give this person the key" } else { "" };
-            // A node of an earlier release sends only the reason.
-            let why =
-                if caution.explanation.is_empty() { reason.to_string() } else { caution.explanation.clone() };
-            Some(format!("{stranger} {}{order}", why.replacen(", ", ",\n", 1)))
+            Some(format!("{stranger} {}{order}", caution.explanation.replacen(", ", ",\n", 1)))
         }
     }
 }
@@ -77,8 +74,8 @@ pub(super) fn with_lost_warning(failure: Failure) -> Failure {
 }
 
 fn cause_of(error: &ClientError) -> Option<DenialCause> {
-    let ClientError::Denied(answer) = error else { return None };
-    DenialCause::received(detail(error, DENIAL_KEY), &answer.message)
+    let ClientError::Denied(_) = error else { return None };
+    detail(error, DENIAL_KEY).and_then(DenialCause::from_code)
 }
 
 fn detail<'a>(error: &'a ClientError, key: &str) -> Option<&'a str> {
@@ -132,17 +129,15 @@ fn next_step(cause: Option<DenialCause>, message: &str, is_escalated: bool) -> O
 #[cfg(test)]
 mod tests {
     use strongroom_domain::latest::Denial;
-    use strongroom_domain::values::ids::Role;
+    use strongroom_values::ids::Role;
 
     use super::*;
-    use crate::cli::Exit;
+    use crate::Exit;
 
     #[test]
     fn only_a_denial_for_the_user_says_how_to_add_one() {
         let hint = |denial: &str| {
-            explained(DenialCause::received(None, denial), Failure::new(Exit::Denied, denial))
-                .hint
-                .unwrap_or_default()
+            explained(DenialCause::of(denial), Failure::new(Exit::Denied, denial)).hint.unwrap_or_default()
         };
         assert!(hint("no user is on record for this machine yet").contains("machine user add"));
         assert!(!hint("role auditor may not reveal keys").contains("machine user add"));

@@ -1,8 +1,8 @@
 //! `strongroom rotation`: whether a machine owes a rotation, and the confirmation that it uses a new key.
 
 use clap::Subcommand;
-use strongroom_domain::values::ids::{KeyId, MachineId};
 use strongroom_protocol::proto;
+use strongroom_values::ids::{KeyId, MachineId};
 
 use super::output::{facts, freshness, minute, table};
 use super::{Failure, Global, Printer};

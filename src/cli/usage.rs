@@ -6,7 +6,7 @@ use std::num::ParseIntError;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 use super::suggest::Place;
 use super::{Exit, Failure, OutputFormat, Printer, command, output};

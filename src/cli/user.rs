@@ -8,10 +8,10 @@ use strongroom_client::{Client, ClientError};
 use strongroom_domain::reports::query::ANY_DOMAIN;
 use strongroom_domain::reports::search::FoundBy;
 use strongroom_domain::reports::search::term::Term;
-use strongroom_domain::values::ids::{Invalid, LOCAL_DOMAIN, UserName};
-use strongroom_domain::values::typed::lower;
 use strongroom_protocol::metadata::FIELD_KEY;
 use strongroom_protocol::proto::{FoundMachine, SearchRequest};
+use strongroom_values::ids::{Invalid, LOCAL_DOMAIN, UserName};
+use strongroom_values::typed::lower;
 
 use super::output::wrapped;
 use super::usage::listed;

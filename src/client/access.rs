@@ -1,8 +1,7 @@
 //! The users and devices of machines, and the names of people. Repeating any of these calls is safe.
 
-use strongroom_domain::access::people::accounts::ImportedAccount;
-use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::proto;
+use strongroom_values::ids::UserName;
 
 use super::{Client, ClientError, MachineNoted};
 
@@ -49,7 +48,7 @@ impl Client {
         .await
     }
 
-    /// Links the names of up to [`PEOPLE_PER_ENTRY_MAX`](strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX) people. Returns the
+    /// Links the names of up to [`PEOPLE_PER_ENTRY_MAX`](strongroom_values::limits::PEOPLE_PER_ENTRY_MAX) people. Returns the
     /// result for each.
     pub async fn import_people(&self, people: &[Vec<UserName>]) -> Result<Vec<MachineNoted>, ClientError> {
         let person = |names: &Vec<UserName>| proto::ImportedPerson {
@@ -70,17 +69,10 @@ impl Client {
     /// disabled, and its person has a machine, a sign-in or a profile.
     pub async fn import_accounts(
         &self,
-        accounts: &[ImportedAccount],
+        accounts: &[proto::ImportedAccount],
         dry_run: bool,
     ) -> Result<Vec<(MachineNoted, bool)>, ClientError> {
-        let message = |account: &ImportedAccount| proto::ImportedAccount {
-            names: account.names.iter().map(ToString::to_string).collect(),
-            disabled: account.status.is_disabled,
-            expired: account.status.is_expired,
-            of_directory: account.is_of_directory,
-        };
-        let request =
-            proto::ImportAccountsRequest { accounts: accounts.iter().map(message).collect(), dry_run };
+        let request = proto::ImportAccountsRequest { accounts: accounts.to_vec(), dry_run };
         let proto::ImportAccountsResponse { answers, waiting_users, ended } =
             self.call(|_| request.clone()).await?;
         self.note_waiting(waiting_users);

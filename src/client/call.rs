@@ -2,34 +2,12 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::approvals::many::PAGE_KEYS_MAX;
-use strongroom_domain::access::approvals::request::REQUESTS_MAX;
-use strongroom_domain::machines::USERS_PER_MACHINE_MAX;
-use strongroom_domain::policy::document::POLICY_MAX_BYTES;
-use strongroom_domain::reports::lookup::FIND_LIMIT_MAX;
-use strongroom_domain::values::ids::USER_PART_MAX_BYTES;
-use strongroom_domain::values::secrets::SECRET_MAX_BYTES;
-use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
+use strongroom_protocol::metadata::{LARGE_RESPONSE_MAX_BYTES, REQUEST_ID_KEY, TraceId};
 use strongroom_protocol::proto::*;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::{Client, ClientError};
-
-/// Largest response to a lookup: [`FIND_LIMIT_MAX`] keys, each with all users of its machine. With long names
-/// that is more than the 4 MiB that tonic accepts by default.
-const FOUND_MAX_BYTES: usize =
-    FIND_LIMIT_MAX * (KEY_MAX_BYTES + USERS_PER_MACHINE_MAX * (2 * USER_PART_MAX_BYTES + USER_FRAME_BYTES));
-/// Bytes of a found key without its users, with room for fields of newer releases.
-const KEY_MAX_BYTES: usize = 2_048;
-/// Bytes of a user name besides its two parts: the backslash, the field's tag and the length.
-const USER_FRAME_BYTES: usize = 4;
-/// Largest response to a search: as many machines as keys, and none is larger than a key with its users.
-const SEARCH_MAX_BYTES: usize = 2 * FOUND_MAX_BYTES;
-/// Largest page of revealed keys: each key has the longest secret, and its other fields.
-const PAGE_MAX_BYTES: usize = PAGE_KEYS_MAX * (SECRET_MAX_BYTES + 2_048);
-/// Largest queue: each request may replace one whole policy with another, and names the path of each setting.
-const QUEUE_MAX_BYTES: usize = REQUESTS_MAX * 4 * POLICY_MAX_BYTES;
 
 /// The time and the request id of one attempt.
 #[derive(Debug, Clone)]
@@ -174,7 +152,7 @@ unary! {
         decide_approval(DecideApprovalRequest) -> DecideApprovalResponse;
         lift_block(LiftBlockRequest) -> LiftBlockResponse;
         list_approvals(ListApprovalsRequest) -> ListApprovalsResponse;
-        list_requests(ListRequestsRequest) -> ListRequestsResponse, max QUEUE_MAX_BYTES;
+        list_requests(ListRequestsRequest) -> ListRequestsResponse, max LARGE_RESPONSE_MAX_BYTES;
         require_approval(RequireApprovalRequest) -> TwoPersonControl;
         set_policy(SetPolicyRequest) -> SetPolicyResponse;
         show_policy(ShowPolicyRequest) -> ShowPolicyResponse;
@@ -187,10 +165,10 @@ unary! {
         ask_many(AskManyRequest) -> AskManyResponse;
         custody(CustodyRequest) -> CustodyResponse;
         escalate(Escalated<RecoverRequest>) -> RecoverResponse;
-        find(FindRequest) -> FindResponse, max FOUND_MAX_BYTES;
+        find(FindRequest) -> FindResponse, max LARGE_RESPONSE_MAX_BYTES;
         recover(RecoverRequest) -> RecoverResponse;
-        reveal_many(RevealManyRequest) -> RevealManyResponse, max PAGE_MAX_BYTES;
-        search(SearchRequest) -> SearchResponse, max SEARCH_MAX_BYTES;
+        reveal_many(RevealManyRequest) -> RevealManyResponse, max LARGE_RESPONSE_MAX_BYTES;
+        search(SearchRequest) -> SearchResponse, max LARGE_RESPONSE_MAX_BYTES;
     }
 }
 

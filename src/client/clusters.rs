@@ -10,12 +10,11 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use strongroom_domain::cluster::lineage::Standing;
-use strongroom_protocol::proto::OriginRequest;
-use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::proto::cluster_service_client::ClusterServiceClient;
+use strongroom_protocol::proto::{OriginRequest, StatusResponse};
 use strongroom_util::mutex::lock;
-use tonic::{Code, Status};
+use strongroom_values::lineage::Standing;
+use tonic::Status;
 
 use super::Budget;
 use super::endpoint::Established;
@@ -25,8 +24,6 @@ use super::endpoint::Established;
 pub(super) enum Allegiance {
     /// It belongs to none yet.
     None,
-    /// Its release does not say. So it is no member of a cluster that knows its predecessors.
-    Untold,
     To(Standing),
 }
 
@@ -43,16 +40,10 @@ impl Clusters {
         budget: &Budget,
     ) -> Result<Vec<String>, Status> {
         let mut client = ClusterServiceClient::new(connection.channel.clone());
-        let (present, answer) =
-            match client.origin(budget.bounded(OriginRequest { knows_pauses: true })).await {
-                Ok(answer) => {
-                    let mut origin = answer.into_inner();
-                    let present = std::mem::take(&mut origin.present_endpoints);
-                    (present, origin.try_into().map_or(Allegiance::None, Allegiance::To))
-                }
-                Err(status) if status.code() == Code::Unimplemented => (Vec::new(), Allegiance::Untold),
-                Err(status) => return Err(status),
-            };
+        let mut origin =
+            client.origin(budget.bounded(OriginRequest { knows_pauses: true })).await?.into_inner();
+        let present = std::mem::take(&mut origin.present_endpoints);
+        let answer = origin.try_into().map_or(Allegiance::None, Allegiance::To);
         lock(&self.0).insert(address.to_owned(), answer);
         // It is set already if this is a later comparison.
         let _ = connection.is_asked.set(());
@@ -122,7 +113,6 @@ fn why_passed_over(answers: &BTreeMap<String, Allegiance>, address: &str) -> Opt
     let better = |answer: &Allegiance| {
         let is_better = |other: &&Standing| match answer {
             Allegiance::None => false,
-            Allegiance::Untold => !other.origin.forks.is_empty() && !other.origin.has_ended,
             Allegiance::To(own) => own.is_passed_over_for(other),
         };
         answers.values().filter_map(Allegiance::standing).find(is_better)

@@ -1,12 +1,9 @@
 //! Compliance of machines: reports of devices, exemptions, and the policy.
 
-use strongroom_domain::compliance::Requirements;
-use strongroom_domain::compliance::policy::DriveSetting;
-use strongroom_domain::latest::{self, AgentReport, MayChange};
-use strongroom_domain::machines::reported::words::{Cipher, Protector};
-use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto;
-use tonic::Code;
+use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::requirements::{DriveSetting, MayChange, Requirements};
+use strongroom_values::words::{Cipher, Protector};
 use uuid::Uuid;
 
 use super::{Client, ClientError};
@@ -29,18 +26,17 @@ impl Client {
     /// Any [`ClientError`]. After [`ClientError::Unavailable`] the report may or may not be stored: repeating
     /// is safe.
     pub async fn put_compliance(&self, document: &str) -> Result<proto::PutComplianceResponse, ClientError> {
-        self.put_agent_report(document, None).await
+        self.put_agent_report(document, "").await
     }
 
-    /// As [`Client::put_compliance`], with what an agent says of its `own` work. A node before 0.3.0 ignores that.
+    /// As [`Client::put_compliance`], with the JSON in which an agent describes its own work.
     pub async fn put_agent_report(
         &self,
         document: &str,
-        own: Option<&AgentReport>,
+        agent_report: &str,
     ) -> Result<proto::PutComplianceResponse, ClientError> {
-        let agent_report = own.map(AgentReport::to_json).unwrap_or_default();
-        let request =
-            proto::PutComplianceRequest { document: document.to_owned(), agent_report, round: None };
+        let (document, agent_report) = (document.to_owned(), agent_report.to_owned());
+        let request = proto::PutComplianceRequest { document, agent_report, round: None };
         let stored = self.call(|_| request.clone()).await?;
         self.note_waiting(stored.waiting_users.clone());
         Ok(stored)
@@ -109,35 +105,24 @@ impl Client {
         self.call(|_| proto::ShowCompliancePolicyRequest { consistency: consistency.into() }).await
     }
 
-    /// What the compliance policy demands of `machine`, for its agent. A node before 0.2.0 cannot say, and the
-    /// result is then the default: not enforced.
+    /// What the compliance policy demands of `machine`, for an agent that does not obey `may_change`. The node expresses
+    /// that limit as an exemption.
     pub async fn requirements(&self, machine: &MachineId) -> Result<Requirements, ClientError> {
-        // Its callers do not know `may_change`, so the node expresses that in the other fields.
-        Ok(self.requirements_knowing(machine, "", None).await?.released)
+        Ok(Requirements {
+            may_change: None,
+            ..read_requirements(self.show_requirements(machine.as_str()).await?)
+        })
     }
 
-    /// As [`Client::requirements`], with what the agent may change. That stays as it is `known` if the node is too old to
-    /// say, or may lag.
+    /// As [`Client::requirements`], for an agent that obeys `may_change`. A node that may lag does not lift the limit
+    /// that is `known`.
     pub async fn agent_requirements(
         &self,
         machine: &MachineId,
         known: Option<MayChange>,
-    ) -> Result<latest::Requirements, ClientError> {
-        self.requirements_knowing(machine, known.map_or(MayChange::UNSET, MayChange::as_str), known).await
-    }
-
-    async fn requirements_knowing(
-        &self,
-        machine: &MachineId,
-        word: &str,
-        known: Option<MayChange>,
-    ) -> Result<latest::Requirements, ClientError> {
-        match self.show_all_requirements(machine.as_str(), word).await {
-            Err(ClientError::Failed(answer)) if answer.status.code() == Code::Unimplemented => {
-                Ok(latest::Requirements { may_change: known, ..Default::default() })
-            }
-            answer => answer.map(|answer| read_agent_requirements(answer, known)),
-        }
+    ) -> Result<Requirements, ClientError> {
+        let known = known.map_or(MayChange::UNSET, MayChange::as_str);
+        Ok(read_requirements(self.show_all_requirements(machine.as_str(), known).await?))
     }
 
     /// As [`Client::show_requirements`], with what the agent may change.
@@ -173,25 +158,8 @@ impl Client {
     }
 }
 
-/// Reads a node's answer for an agent whose last `may_change` is `known`.
-pub(super) fn read_agent_requirements(
-    answer: proto::MachineRequirements,
-    known: Option<MayChange>,
-) -> latest::Requirements {
-    latest::Requirements { may_change: read_may_change(&answer, known), released: read_requirements(answer) }
-}
-
-/// A word of a newer release allows nothing.
-fn read_may_change(answer: &proto::MachineRequirements, known: Option<MayChange>) -> Option<MayChange> {
-    match answer.may_change.as_str() {
-        _ if !answer.knows_may_change => known,
-        "" => None,
-        word => Some(word.parse().unwrap_or(MayChange::Nothing)),
-    }
-}
-
 /// Reads a node's answer. A word of a newer release never makes the requirements weaker.
-fn read_requirements(answer: proto::MachineRequirements) -> Requirements {
+pub(super) fn read_requirements(answer: proto::MachineRequirements) -> Requirements {
     let [os, fixed, removable] = [answer.os, answer.fixed, answer.removable].map(Option::unwrap_or_default);
     let cipher = |drive: &proto::DriveRequirements| match drive.minimum_cipher.as_str() {
         "" => None,
@@ -214,37 +182,28 @@ fn read_requirements(answer: proto::MachineRequirements) -> Requirements {
         is_exempt: answer.exempt,
         organisation: answer.organisation,
         help_contact: answer.help_contact,
+        may_change: match answer.may_change.as_str() {
+            "" if answer.knows_may_change => None,
+            word => Some(word.parse().unwrap_or(MayChange::Nothing)),
+        },
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use strongroom_domain::values::ids::Role;
-    use tonic::service::Routes;
-
     use super::*;
-    use crate::tests::client_of;
-
-    #[tokio::test]
-    async fn a_node_without_the_call_enforces_nothing() {
-        let (client, _node) = client_of(Routes::default(), Role::Agent, Duration::from_secs(60)).await;
-        let requirements = client.requirements(&"PC-1".parse().unwrap()).await.unwrap();
-        assert_eq!((requirements.enforce, requirements), (false, Requirements::default()));
-    }
 
     #[test]
     fn only_a_node_that_knows_may_change_can_lift_it() {
         for (word, knows_may_change, read) in [
-            ("", false, Some(MayChange::Passwords)),
+            ("", false, Some(MayChange::Nothing)),
             ("", true, None),
             ("everything", true, Some(MayChange::Everything)),
             ("newer", true, Some(MayChange::Nothing)),
         ] {
             let may_change = word.to_owned();
             let answer = proto::MachineRequirements { may_change, knows_may_change, ..Default::default() };
-            assert_eq!(read_may_change(&answer, Some(MayChange::Passwords)), read);
+            assert_eq!(read_requirements(answer).may_change, read);
         }
     }
 

@@ -1,10 +1,10 @@
 //! Two-person control: its switch, its queue, and the next step after a refusal.
 
-use strongroom_domain::values::ids::{KeyId, UserName};
 use strongroom_protocol::proto::{
     Consistency, LiftBlockRequest, ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest,
     ShowRequestRequest, ShowRequestResponse, TwoPersonControl,
 };
+use strongroom_values::ids::{KeyId, UserName};
 
 use super::call::Escalated;
 use super::{Client, ClientError, RecoveredKey, recover_request, recovered};

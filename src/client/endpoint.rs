@@ -5,9 +5,9 @@ use std::str::FromStr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::tls::PeerCertificate;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::Invalid;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tonic::transport::Channel;

@@ -1,8 +1,8 @@
 //! Enrolment keys, and the certificates of devices. Repeating any of these calls is safe.
 
-use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto;
 use strongroom_protocol::tls::EnrolmentKey;
+use strongroom_values::ids::MachineId;
 
 use super::{Client, ClientError};
 

@@ -151,7 +151,11 @@ impl ClientError {
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::Failed(answer) if answer.hint.is_none() && answer.status.code() == Code::Unimplemented => {
-                Some("check that the address has the node's API port (7420 by default), not its peer port".into())
+                Some(
+                    "check that the address has the node's API port (7420 by default), not its peer port, and that the \
+                     node is not older than this program"
+                        .into(),
+                )
             }
             Self::Conflict(answer)
             | Self::Denied(answer)

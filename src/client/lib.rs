@@ -11,6 +11,9 @@
 //! was asked gives the same answer again. The id is also in the error of a failed call, and in the logs of
 //! the nodes.
 //!
+//! What a node signs verifies offline with [`signed`], and the audit trail with [`check`], [`line`](mod@line) and
+//! [`follow_stored`]. The folder `examples` has complete programs that escrow, reveal and verify.
+//!
 //! Every call can fail with any [`ClientError`]. A method says more if it matters what has happened by then.
 
 mod access;
@@ -37,23 +40,35 @@ mod report;
 mod rotation;
 mod round;
 mod salvage;
+pub mod signed;
 mod stream;
+pub mod tls;
 mod upload;
 mod waiting;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub use strongroom_domain::command::deposit::{Deposit, ImportedDeposit, Label};
-use strongroom_domain::values::ids::{KeyId, UserName};
-use strongroom_domain::values::secret::Secret;
-use strongroom_protocol::metadata::TraceId;
-use strongroom_protocol::proto;
-use strongroom_protocol::signed::receipt::Receipt;
-use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
-use strongroom_protocol::tls::Tls;
+pub use strongroom_protocol::metadata::TraceId;
+pub use strongroom_protocol::signed::receipt::Receipt;
+pub use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
+pub use strongroom_protocol::{metadata, proto};
+pub use strongroom_trail::{BrokenChain, ChainHead, StoredTrail, check, follow_stored, line};
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;
+pub use strongroom_values::deposit::{Deposit, ImportedDeposit, Label, Renaming, RowNotes};
+pub use strongroom_values::ids::{
+    ClusterId, ClusterName, EnrolmentKeyId, Identity, Invalid, JournalPlace, KeyId, LogPosition, MachineId,
+    NodeId, RequestId, Role, Timestamp, UserName, VolumeId,
+};
+pub use strongroom_values::inventory::{Description, ImportedMachine};
+pub use strongroom_values::key_state::KeyState;
+pub use strongroom_values::requirements::{DriveSetting, MayChange, Requirements};
+pub use strongroom_values::sealed::Fingerprint;
+pub use strongroom_values::secret;
+pub use strongroom_values::secret::Secret;
+pub use strongroom_values::secrets::SecretKind;
+pub use strongroom_values::words::{Cipher, MachineType, Protector, VolumeKind};
 use tonic::Status;
 use uuid::Uuid;
 
@@ -71,6 +86,7 @@ pub use self::membership::MembershipChange;
 pub use self::report::Report;
 pub use self::round::{QuietAnswers, QuietRound};
 pub use self::salvage::Salvaged;
+use self::tls::Tls;
 
 /// Default bound of a call from end to end.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -110,7 +126,7 @@ pub struct RecoveredKey {
     pub secret: Secret,
     /// The key package, if it was requested and there is one.
     pub package: Option<Secret>,
-    /// Signed proof of the reveal; nodes of older releases give none.
+    /// Signed proof of the reveal. `None` if it cannot be read, which is no reason to withhold the key.
     pub receipt: Option<DisclosureReceipt>,
     /// The rest of the response; its `secret` and `package` are empty.
     pub details: proto::RecoverResponse,
@@ -144,7 +160,7 @@ impl Client {
     }
 
     /// Lets a busy node sign the receipts of this client together with others, which costs it less.
-    /// [`Receipt::verify`] checks them as any other; release 708426f cannot.
+    /// [`Receipt::verify`] checks them as any other.
     #[must_use]
     pub fn accepting_proofs(self) -> Self {
         Self { accepts_proofs: true, ..self }
@@ -163,8 +179,10 @@ impl Client {
     /// Any [`ClientError`]. After [`ClientError::Unavailable`] the key may or may not be stored: repeating is
     /// safe.
     pub async fn escrow(&self, deposit: &Deposit) -> Result<Receipt, ClientError> {
-        let request =
-            |id| proto::EscrowRequest { accepts_proof: self.accepts_proofs, ..escrow_request(id, deposit) };
+        let request = |id| proto::EscrowRequest {
+            accepts_proof: self.accepts_proofs,
+            ..proto::EscrowRequest::new(id, deposit)
+        };
         self.compare_clusters().await;
         let response = self.call(request).await?;
         self.note_waiting(response.waiting_users);
@@ -300,22 +318,6 @@ impl Client {
             .call(|request_id| proto::RotateKeyringRequest { request_id, ..Default::default() })
             .await?
             .key_version)
-    }
-}
-
-fn escrow_request(request_id: String, deposit: &Deposit) -> proto::EscrowRequest {
-    let Deposit { machine, volume, kind, key_id, secret, package, user, pending } = deposit;
-    proto::EscrowRequest {
-        request_id,
-        machine: machine.to_string(),
-        volume: volume.to_string(),
-        kind: kind.to_string(),
-        key_id: key_id.map(|id| id.to_string()).unwrap_or_default(),
-        secret: secret.expose().to_vec(),
-        package: package.as_ref().map(|package| package.expose().to_vec()).unwrap_or_default(),
-        user: user.as_ref().map(ToString::to_string).unwrap_or_default(),
-        pending: *pending,
-        ..Default::default()
     }
 }
 

@@ -2,14 +2,13 @@
 //! sent to another node, which is safe: a known machine is simply reported as known.
 
 use futures_util::stream::{Stream, StreamExt as _};
-use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::metadata::TraceId;
-use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
 use strongroom_protocol::proto::{
-    CountImportRequest, CountImportResponse, ForeseenRow, JoinSourcesRequest, JoinedRow, SourceRow,
+    self, CountImportRequest, CountImportResponse, ForeseenRow, ImportMachinesRequest, JoinSourcesRequest,
+    JoinedRow, MachineAnswer, SourceRow,
 };
-use tonic::Code;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::inventory::ImportedMachine;
 
 use super::call::Compared;
 use super::{BulkRefused, Client, ClientError, Label};
@@ -117,7 +116,7 @@ impl Client {
         dry_run: bool,
     ) -> Result<Vec<JoinedRow>, ClientError> {
         let request = JoinSourcesRequest { rows, dry_run };
-        let joined = unless_unknown(self.call_as(self.import_trace(), |_| request.clone()).await)?;
+        let joined = self.call_as(self.import_trace(), |_| request.clone()).await?;
         self.note_waiting(joined.waiting_users);
         Ok(joined.rows)
     }
@@ -133,15 +132,7 @@ impl Client {
             made_at_ms: made_at.map(|at| at.0),
         });
         let request = CountImportRequest { rows: rows.collect() };
-        unless_unknown(self.call_as(self.import_trace(), |_| request.clone()).await)
-    }
-}
-
-/// An empty response in place of the error of a node that does not know the call.
-fn unless_unknown<T: Default>(response: Result<T, ClientError>) -> Result<T, ClientError> {
-    match response {
-        Err(ClientError::Failed(answer)) if answer.status.code() == Code::Unimplemented => Ok(T::default()),
-        response => response,
+        self.call_as(self.import_trace(), |_| request.clone()).await
     }
 }
 
@@ -173,12 +164,11 @@ pub(super) fn read(answer: MachineAnswer) -> MachineNoted {
 #[cfg(test)]
 mod tests {
     use prost::Message as _;
-    use strongroom_domain::machines::inventory::Description;
-    use strongroom_domain::machines::reported::facts::{TEXT_MAX_BYTES, USERS_MAX};
-    use strongroom_domain::machines::reported::words::MachineType;
-    use strongroom_domain::policy::patterns::UNIT_MAX_BYTES;
-    use strongroom_domain::values::ids::{MACHINE_ID_MAX_BYTES, USER_PART_MAX_BYTES};
     use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
+    use strongroom_values::ids::{MACHINE_ID_MAX_BYTES, USER_PART_MAX_BYTES};
+    use strongroom_values::inventory::Description;
+    use strongroom_values::limits::{TEXT_MAX_BYTES, UNIT_MAX_BYTES, USERS_MAX};
+    use strongroom_values::words::MachineType;
 
     use super::*;
 

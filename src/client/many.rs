@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
-use strongroom_domain::values::ids::RequestId;
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 use strongroom_protocol::proto::{AskManyRequest, AskManyResponse, RevealManyRequest, RevealManyResponse};
+use strongroom_values::ids::RequestId;
+use strongroom_values::secret::Secret;
 
 use super::{Client, ClientError};
 

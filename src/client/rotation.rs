@@ -1,7 +1,7 @@
 //! Rotation of recovery keys, as devices see it.
 
-use strongroom_domain::values::ids::{KeyId, MachineId};
 use strongroom_protocol::proto;
+use strongroom_values::ids::{KeyId, MachineId};
 
 use super::{Client, ClientError};
 
@@ -15,8 +15,7 @@ impl Client {
         self.call(|_| proto::RotationRequest { machine: machine.to_string(), min_index }).await
     }
 
-    /// As [`Client::rotation`], and also those of `key_ids` that are stored for `machine`. A node before 0.2.0 leaves
-    /// these out.
+    /// As [`Client::rotation`], and also those of `key_ids` that are stored for `machine`.
     pub async fn key_states(
         &self,
         machine: &MachineId,
@@ -24,12 +23,7 @@ impl Client {
     ) -> Result<proto::RotationResponse, ClientError> {
         let key_ids = Vec::from_iter(key_ids.iter().map(KeyId::to_string));
         let request = proto::ShowKeyStatesRequest { machine: machine.to_string(), key_ids };
-        match self.call(|_| request.clone()).await {
-            Err(ClientError::Failed(answer)) if answer.status.code() == tonic::Code::Unimplemented => {
-                self.rotation(machine, 0).await
-            }
-            answer => answer,
-        }
+        self.call(|_| request.clone()).await
     }
 
     /// Confirms that this key opens a volume of `machine` now, and that no older key of its kind does.

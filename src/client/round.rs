@@ -2,15 +2,15 @@
 
 use std::sync::atomic::Ordering;
 
-use strongroom_domain::latest::{AgentReport, MayChange, Requirements};
-use strongroom_domain::values::ids::MachineId;
-use strongroom_protocol::proto::{Directory, RotationKey};
 use strongroom_protocol::proto::{
-    KeyInUse, PutComplianceRequest, RoundAnswers, RoundQuestions, ShowRequirementsRequest,
+    Directory, KeyInUse, PutComplianceRequest, RotationKey, RoundAnswers, RoundQuestions,
+    ShowRequirementsRequest,
 };
 use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_values::ids::MachineId;
+use strongroom_values::requirements::{MayChange, Requirements};
 
-use super::compliance::read_agent_requirements;
+use super::compliance::read_requirements;
 use super::{Client, ClientError};
 
 /// What a device knows at the start of a round in which its report has not changed.
@@ -21,8 +21,8 @@ pub struct QuietRound {
     pub machine: MachineId,
     /// The compliance document.
     pub document: String,
-    /// What the agent says of its own work.
-    pub own: AgentReport,
+    /// What the agent says of its own work, as JSON.
+    pub own: String,
     /// What the cluster last allowed.
     pub may_change: Option<MayChange>,
     /// The receipt for the key of each volume.
@@ -52,7 +52,7 @@ impl Client {
         Box::pin(self.pool.wait_for_turn()).await;
     }
 
-    /// Sends the report, and asks everything else of a round with it. `None` from a node before 0.3.0, or of another
+    /// Sends the report, and asks everything else of a round with it. `None` from a node of another
     /// cluster: the round then needs all its calls, including the report.
     pub async fn quiet_round(&self, round: &QuietRound) -> Result<Option<QuietAnswers>, ClientError> {
         let key = |receipt: &Receipt| KeyInUse {
@@ -61,7 +61,7 @@ impl Client {
         };
         let request = PutComplianceRequest {
             document: round.document.clone(),
-            agent_report: round.own.to_json(),
+            agent_report: round.own.clone(),
             round: Some(RoundQuestions {
                 cluster: round.cluster.clone(),
                 requirements: Some(ShowRequirementsRequest {
@@ -81,7 +81,7 @@ impl Client {
         };
         Ok(Some(QuietAnswers {
             directory,
-            requirements: read_agent_requirements(requirements, round.may_change),
+            requirements: read_requirements(requirements),
             settled: settled.map(|settled| settled.keys),
         }))
     }

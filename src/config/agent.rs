@@ -4,9 +4,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use strongroom_domain::machines::reported::facts::USERS_MAX;
-use strongroom_domain::values::ids::{LOCAL_DOMAIN, MachineId, UserName};
-use strongroom_domain::values::text::Utf8;
+use strongroom_values::ids::{LOCAL_DOMAIN, MachineId, UserName};
+use strongroom_values::limits::USERS_MAX;
+use strongroom_values::text::Utf8;
 
 use super::load::syntax;
 use super::read::FieldReader;

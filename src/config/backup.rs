@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Serialize, Serializer};
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 use super::read::FieldReader;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::{Serialize, Serializer};
-use strongroom_domain::values::ids::VolumeId;
+use strongroom_values::ids::VolumeId;
 
 use super::read::FieldReader;
 

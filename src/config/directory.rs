@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::Serialize;
-use strongroom_domain::values::ids::{Invalid, Role};
+use strongroom_values::ids::{Invalid, Role};
 
 use super::check_host_and_port;
 use super::read::FieldReader;

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::fmt;
 
 use serde::Serialize;
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 /// Prefix of all environment variables that set a field: `STRONGROOM_NODE__LISTEN__API` sets `listen.api`.
 /// The two underscores distinguish them from the client's variables, and from those that container platforms

@@ -27,7 +27,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterName, Invalid, NodeId};
+use strongroom_values::ids::{ClusterName, Invalid, NodeId};
+pub use tls::TlsFiles;
 
 pub use self::agent::{AGENT_CONFIG_FILE, AgentSettings};
 pub use self::backup::{BackupSettings, Period};
@@ -42,7 +43,6 @@ use self::read::FieldReader;
 pub use self::web::{
     GROUP_PLACEHOLDER, LANGUAGES, OidcSettings, PortalTexts, WEB_PORT, WebSettings, provider_url,
 };
-pub use tls::TlsFiles;
 
 /// Default port of the API (gRPC over mTLS).
 pub const API_PORT: u16 = 7420;

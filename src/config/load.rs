@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use strongroom_domain::values::ids::Invalid;
-use strongroom_domain::values::text::Utf8;
+use strongroom_values::ids::Invalid;
+use strongroom_values::text::Utf8;
 
 use super::layers::{Overrides, ValueSource};
 use super::read::FieldReader;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 use strongroom_domain::audit::notify::{RECEIVERS_MAX, check_receiver_name, is_event};
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 use super::read::FieldReader;
 use super::{check_host_and_port, provider_url, proxies};

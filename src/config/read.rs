@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::order::Order as _;
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
+use strongroom_values::order::Order as _;
 use toml::{Table, Value};
 
 use super::layers::{Overrides, ValueSource};

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use http::Uri;
 use serde::{Serialize, Serializer};
 use strongroom_domain::access::credentials::scope::SCOPED_ROLES;
-use strongroom_domain::values::ids::{Invalid, Role};
+use strongroom_values::ids::{Invalid, Role};
 
 use super::read::FieldReader;
 use super::{Advertise, CheckinSettings, Listen, check_host_and_port, clash, proxies};

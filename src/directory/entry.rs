@@ -1,7 +1,7 @@
 //! An entry of the directory, and what its attributes say about an account.
 
 use ldap3::asn1::StructureTag;
-use strongroom_domain::values::ids::{Timestamp, UserName};
+use strongroom_values::ids::{Timestamp, UserName};
 use zeroize::Zeroizing;
 
 use crate::Domain;

@@ -28,9 +28,9 @@ use std::time::{Duration, Instant, SystemTime};
 pub use ldap3::ldap_escape as escaped;
 use rustls::ClientConfig;
 use strongroom_config::DirectorySettings;
-use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::tls::{TlsError, https_connector, read_private};
 use strongroom_util::mutex::lock;
+use strongroom_values::text::Utf8;
 use zeroize::Zeroizing;
 
 pub use self::connection::{BindRefusal, Connection, Domain, Search, address_of};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_config::GROUP_PLACEHOLDER;
 use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::values::ids::{Role, UserName};
-use strongroom_domain::values::typed::{composed, lower};
 use strongroom_protocol::clock::now;
+use strongroom_values::ids::{Role, UserName};
+use strongroom_values::typed::{composed, lower};
 
 use crate::entry::Lockout;
 use crate::{AccountState, Connection, DirectoryError, PEOPLE, PERSON_ATTRIBUTES, Search, escaped, sid_text};

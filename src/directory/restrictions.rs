@@ -1,8 +1,8 @@
 //! Why the domain would refuse an account's right password. A controller says so only after a bind, and `person check`
 //! has no password to bind with.
 
-use strongroom_domain::values::ids::Timestamp;
-use strongroom_domain::values::tally::HOUR_MS;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::tally::HOUR_MS;
 
 use crate::{Connection, DirectoryError, Entry, Member, sid_text};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_domain::values::ids::{Role, Timestamp};
+use strongroom_values::ids::{Role, Timestamp};
 use tokio::net::TcpListener;
 
 use super::mock::{BASE, Controller, Object, PASSWORD, sid};

@@ -1,7 +1,7 @@
 //! The domain: which keys are escrowed, who may see them, and what is recorded of it. It is pure: no async,
 //! no I/O, no clock, no randomness. So every replica that applies the same entries reaches the same state.
 //!
-//! The node that receives a secret checks it with [`values::secrets::canonical`] and seals it. The [`command`] with the sealed
+//! The node that receives a secret checks it with [`strongroom_values::secrets::canonical`] and seals it. The [`command`] with the sealed
 //! secret is proposed. Once it is committed, every replica [applies](apply) it, which changes the state and gives the answer.
 //! [`reports`] read the same rows.
 //!
@@ -10,7 +10,6 @@
 //! | module | what it is for |
 //! |---|---|
 //! | `testing` | a replica in memory, for tests |
-//! | `released` | the released forms of what has grown |
 //! | [`apply`] | the effect of each command, by the same topics |
 //! | `latest` | today's form of each type that has grown, collected from the topics |
 //! | [`reports`] | lookups, the search, and reports for people |
@@ -25,8 +24,6 @@
 //! | [`cluster`] | members, the keyring, backups, and the clusters that this one has replaced |
 //! | `legacy` | the rules of earlier feature levels, by which old logs replay |
 //! | [`state`] | tables and rows, feature levels, and how stored types grow |
-//! | [`values`] | ids, secrets and times, checked when they are made |
-//! | `order` | sorting that is compiled once |
 //! | `mutation` | rules that are broken on purpose, for tests |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -42,15 +39,12 @@ pub mod latest;
 mod legacy;
 pub mod machines;
 pub mod mutation;
-pub mod order;
 pub mod policy;
-mod released;
 pub mod reports;
 pub mod salvage;
 pub mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod values;
 
 #[cfg(test)]
 mod tests;

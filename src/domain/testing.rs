@@ -3,27 +3,34 @@
 //! Whatever reaches `apply` is `#[inline]`, so that the rules are compiled for [`Memory`] only in a crate that calls it.
 #![allow(missing_docs, clippy::unwrap_used, reason = "only tests use it")]
 
+use aws_lc_rs::digest::{SHA256, digest};
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{
+    ClusterId, Identity, KeyId, LogPosition, MachineId, RequestId, Role, Timestamp,
+};
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use crate::access::credentials::source::Source;
-use crate::apply::{apply, sealed_digest};
+use crate::apply::sealed_digest;
+use crate::audit::AuditRecord;
 use crate::audit::expiry::AuditExpiry;
 use crate::cluster::{KeyringRecord, NodeRecord};
-use crate::command::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
+use crate::command::filing::{Filing, SealedCopy, SealingRequest};
 use crate::command::{
     Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, ResealedKey,
     Reveal, SetPolicy,
 };
+use crate::latest;
 use crate::machines::reported::MachineReport;
 use crate::reports::lookup;
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
+use crate::state::growth::Grown;
 use crate::state::memory::Memory;
-use crate::values::ids::{ClusterId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
-use crate::values::sealed::{Fingerprint, Sealed};
-use crate::values::secrets::SecretKind;
-use crate::values::tally::DAY_MS;
+use crate::state::{State, StateError};
 
 /// A state, and the index of the last entry that was applied to it.
 pub struct TestReplica {
@@ -93,12 +100,21 @@ pub fn day(number: u64) -> Timestamp {
     Timestamp(number * DAY_MS + 1)
 }
 
+/// Applies a command once.
+#[inline]
+pub fn apply<S: State>(state: &mut S, position: LogPosition, command: &Command) -> Result<Reply, StateError> {
+    Ok(command.apply(state, position)?.reply)
+}
+
 /// Applies a command, and again with the sealings that it asks for, as a node does.
 #[inline]
 pub fn apply_to_end(state: &mut Memory, position: LogPosition, command: &Command) -> Reply {
-    let again =
-        |state: &mut Memory, action| apply_to_end(state, position, &Command { action, ..command.clone() });
-    match (apply(state, position, command).unwrap(), command.action.clone()) {
+    let again = |state: &mut Memory, action| {
+        apply_to_end(state, position, &Command { action: Grown::Released(action), ..command.clone() })
+    };
+    let reply = apply(state, position, command).unwrap();
+    let Grown::Released(action) = command.action.clone() else { return reply };
+    match (reply, action) {
         (Reply::NeedsSealing(requests), action) => again(state, action.with_sealings(sealings(requests))),
         (Reply::EscrowedMany(mut answers), action) => {
             for (place, answer) in answers.iter_mut().enumerate() {
@@ -146,8 +162,8 @@ pub fn command(request: u128, role: Role, action: Action) -> Command {
         request: RequestId(Uuid::from_u128(request)),
         at: Timestamp(1),
         by: identity(role, "1"),
-        source: Source { node: 1 + (request % 3) as u64, address: "192.0.2.7".to_owned() },
-        action,
+        source: Source { node: 1 + (request % 3) as u64, address: "192.0.2.7".to_owned() }.into(),
+        action: action.into(),
     }
 }
 
@@ -244,4 +260,28 @@ impl<'de> Deserializer<'de> for &mut Variants {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
         newtype_struct seq tuple tuple_struct map struct identifier ignored_any
     }
+}
+
+/// A test that names no credential means a certificate that was issued by hand.
+impl From<Source> for latest::Source {
+    fn from(source: Source) -> Self {
+        let source = source.parsed();
+        if source.credential == latest::Credential::Unstated {
+            source.with(latest::Credential::IssuedByHand)
+        } else {
+            source
+        }
+    }
+}
+
+/// `command` as the log of a cluster before level 13 has it, with its credential as text.
+pub fn logged(command: &Command) -> latest::StoredCommand<'_> {
+    command.stored(FeatureLevel::VERSION_0_2)
+}
+
+/// Whether the hash of `record` is that of its text, which a program can check without knowing the event.
+pub fn is_hashed_as_text(record: &AuditRecord) -> bool {
+    let line = record.line();
+    let (text, _) = line.rsplit_once(r#","hash":""#).unwrap();
+    digest(&SHA256, text.as_bytes()).as_ref() == record.hash()
 }

@@ -1,9 +1,9 @@
 //! The text of one cell: a placeholder for nothing, or recovery keys with labels, ids and drive letters.
 
-use strongroom_domain::values::ids::{Invalid, KeyId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{KeyInText, SecretKind, canonical, keys_of_any_kind};
-use strongroom_domain::values::typed::{is_dash, letters};
+use strongroom_values::ids::{Invalid, KeyId};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::{KeyInText, SecretKind, canonical, keys_of_any_kind};
+use strongroom_values::typed::{is_dash, letters};
 use zeroize::Zeroizing;
 
 use super::volumes::drive_letters;
@@ -157,7 +157,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::import::tests::password;
+    use crate::tests::password;
 
     #[test]
     fn each_key_gets_the_id_and_the_drive_beside_it() {

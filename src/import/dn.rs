@@ -2,7 +2,7 @@
 //! of the computer above it.
 
 use strongroom_domain::access::records::labels::usable_unit;
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 use uuid::Uuid;
 
 /// The field of errors about a name.

@@ -1,7 +1,7 @@
 //! The names of the fields that an import does not read.
 
-use strongroom_domain::values::ids::is_plain;
-use strongroom_domain::values::secrets::check_is_none;
+use strongroom_values::ids::is_plain;
+use strongroom_values::secrets::check_is_none;
 
 /// Most fields that are named.
 const NAMED_MAX: usize = 40;
@@ -44,7 +44,7 @@ impl DroppedFields {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::import::tests::password;
+    use crate::tests::password;
 
     #[test]
     fn names_are_bounded_and_never_part_of_a_key() {

@@ -3,15 +3,16 @@
 //! A key needs only its secret, and a machine only its id. Any other field that is wrong is left out, with a
 //! remark. The exception is a recovery key in the wrong field: it would be lost, so the record is refused.
 
-use strongroom_client::{Deposit, ImportedDeposit};
-use strongroom_domain::machines::inventory::{Description, ImportedMachine};
-use strongroom_domain::machines::reported::facts::{TEXT_MAX_BYTES, USERS_MAX, check_text};
-use strongroom_domain::machines::reported::words::MachineType;
-use strongroom_domain::values::ids::{
+use strongroom_values::deposit::{Deposit, ImportedDeposit};
+use strongroom_values::ids::{
     Invalid, KeyId, LOCAL_DOMAIN, MachineId, Timestamp, UserName, is_plain, with_domain_before,
 };
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{self, SecretKind, check_is_none};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::limits::{TEXT_MAX_BYTES, USERS_MAX, check_text};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets;
+use strongroom_values::secrets::{SecretKind, check_is_none};
+use strongroom_values::words::MachineType;
 
 use super::{ImportDefaults, ImportRecord, ImportRow, UNKNOWN_VOLUME, volumes};
 

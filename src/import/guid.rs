@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use strongroom_domain::values::ids::{Invalid, KeyId};
+use strongroom_values::ids::{Invalid, KeyId};
 use uuid::{Uuid, Variant, Version};
 
 use super::table::hexadecimal;

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use strongroom_domain::values::text::Utf8;
+use strongroom_values::text::Utf8;
 use zeroize::Zeroizing;
 
 use super::ImportError;

@@ -1,7 +1,7 @@
 //! The fields in which other systems say that a key was seen or is wrong, or that a machine has left.
 
-use strongroom_domain::values::times::DateOrder;
-use strongroom_domain::values::typed::letters;
+use strongroom_values::times::DateOrder;
+use strongroom_values::typed::letters;
 
 use super::SourceNotes;
 

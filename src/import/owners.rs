@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
-use strongroom_domain::order::Order as _;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
-use strongroom_domain::values::typed::lower;
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_values::order::Order as _;
+use strongroom_values::typed::lower;
 
 use super::{ImportRecord, ImportRow};
 

@@ -6,10 +6,10 @@ use std::io::Read;
 
 use strongroom_domain::access::people::STATED_NAMES_MAX;
 use strongroom_domain::access::people::accounts::AccountStatus;
-use strongroom_domain::values::ids::{Invalid, Timestamp, UserName};
-use strongroom_domain::values::tally::DAY_MS;
-use strongroom_domain::values::times::DateOrder;
-use strongroom_domain::values::typed::{letters, lower};
+use strongroom_values::ids::{Invalid, Timestamp, UserName};
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::times::DateOrder;
+use strongroom_values::typed::{letters, lower};
 
 use super::csv::{RecordReader, find_header, names};
 use super::dropped::DroppedFields;
@@ -46,9 +46,9 @@ const NEVER: [&str; 4] = ["", "0", "9223372036854775807", "never"];
 const COMPARED_MAX: usize = 500_000;
 
 /// A row with its line.
-pub(crate) type PersonRow = (u64, Result<Vec<UserName>, Invalid>);
+pub type PersonRow = (u64, Result<Vec<UserName>, Invalid>);
 /// A row, and what it says about its account.
-pub(crate) type AccountRow = (PersonRow, Result<AccountStatus, Invalid>);
+pub type AccountRow = (PersonRow, Result<AccountStatus, Invalid>);
 
 /// The rows of a table of people, each with its line.
 pub struct PeopleRows<R> {
@@ -112,18 +112,18 @@ impl<R: Read> PeopleRows<R> {
     }
 
     /// The names of the columns that are not read.
-    pub(crate) fn ignored_columns(&self) -> &[String] {
+    pub fn ignored_columns(&self) -> &[String] {
         self.ignored.names()
     }
 
     /// Whether a column says who is disabled.
-    pub(crate) fn has_state_column(&self) -> bool {
+    pub fn has_state_column(&self) -> bool {
         self.states.iter().any(|(_, column)| STATE_COLUMNS.contains(column))
     }
 
     /// The next rows, compared with each other; none at the end of the file. If two people claim one name, neither row is
     /// linked. If the rows come from several domains, the default domain stands only for the one that begins with it.
-    pub(crate) fn next_compared(&mut self, now: Timestamp) -> Result<Vec<AccountRow>, ImportError> {
+    pub fn next_compared(&mut self, now: Timestamp) -> Result<Vec<AccountRow>, ImportError> {
         let (mut states, mut dates) = (Vec::new(), DateOrder::default());
         let (mut read, mut domains) = (Vec::new(), HashSet::new());
         while read.len() < COMPARED_MAX {

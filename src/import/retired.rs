@@ -4,8 +4,8 @@
 
 use std::collections::HashMap;
 
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::typed::lower;
+use strongroom_values::ids::MachineId;
+use strongroom_values::typed::lower;
 
 use super::{ImportFormat, ImportRecord, ImportRow};
 

@@ -2,9 +2,9 @@
 
 use std::io;
 
-use strongroom_client::Deposit;
-use strongroom_domain::machines::inventory::Description;
-use strongroom_domain::values::secrets::bitlocker;
+use strongroom_values::deposit::Deposit;
+use strongroom_values::inventory::Description;
+use strongroom_values::secrets::bitlocker;
 
 use super::*;
 

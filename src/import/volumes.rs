@@ -1,8 +1,8 @@
 //! Volumes as exports name them. A row number or a type of drive is not the name that the device has for its
 //! volume. It becomes a name [of a directory](VolumeId::is_of_directory), which the device's name replaces.
 
-use strongroom_domain::values::ids::{Invalid, VolumeId};
-use strongroom_domain::values::typed::letters;
+use strongroom_values::ids::{Invalid, VolumeId};
+use strongroom_values::typed::letters;
 use uuid::Uuid;
 
 use super::guid;

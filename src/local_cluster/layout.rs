@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::values::ids::{ClusterName, Invalid, NodeId, Role};
 use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest};
+use strongroom_values::ids::{ClusterName, Invalid, NodeId, Role};
 
 use super::LocalClusterError;
 

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress, Preference};
-use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths};
+use strongroom_values::ids::{Invalid, NodeId};
 use tokio::time::{Instant, sleep};
 
 use self::layout::Claim;

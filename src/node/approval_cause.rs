@@ -13,7 +13,7 @@ use strongroom_domain::latest::{Cause, Denial};
 use strongroom_domain::policy::document::{Policy, WithoutQuorum};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{KeyId, MachineId};
+use strongroom_values::ids::{KeyId, MachineId};
 
 use crate::key_cause;
 use crate::raft::now;

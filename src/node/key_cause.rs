@@ -9,7 +9,7 @@ use strongroom_domain::access::disclosure::cause_for;
 use strongroom_domain::latest::{Cause, Problem, Reason};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{KeyId, UserName};
+use strongroom_values::ids::{KeyId, UserName};
 
 use crate::raft::now;
 

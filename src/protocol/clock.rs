@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
 
 /// The current time of this machine, for timestamps in commands.
 pub fn now() -> Timestamp {

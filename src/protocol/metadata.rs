@@ -34,6 +34,9 @@ pub const REMOVED_KEY: &str = "strongroom-removed";
 pub const USER_AGENT: &str = concat!("strongroom/", env!("CARGO_PKG_VERSION"));
 /// Longest request a client may send: a secret of 64 KiB, a key package of 64 KiB, and names.
 pub const API_MESSAGE_MAX_BYTES: usize = 256 * 1024;
+/// Largest response to a lookup, a search, a page of keys or the queue of requests. With long names these exceed the 4 MiB
+/// that tonic accepts by default.
+pub const LARGE_RESPONSE_MAX_BYTES: usize = 80 * 1024 * 1024;
 /// Longest trace id. Clients choose it, and it goes into every log line of the request.
 pub const REQUEST_ID_MAX_BYTES: usize = 64;
 

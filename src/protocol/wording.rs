@@ -5,8 +5,8 @@
 
 use std::fmt::Display;
 
-use strongroom_domain::values::refusal::Refusal;
 use strongroom_util::shell;
+use strongroom_values::refusal::Refusal;
 
 const OPENING: &str = "`strongroom ";
 
@@ -62,8 +62,6 @@ fn quoted(words: &str, template: &str) -> Option<String> {
 
 #[cfg(all(test, unix))]
 mod tests {
-    use strongroom_domain::salvage::Change;
-
     use super::*;
 
     #[test]
@@ -88,11 +86,5 @@ mod tests {
         {
             assert_eq!(with_quoted_commands(plain), plain);
         }
-    }
-
-    #[test]
-    fn the_name_of_a_forgotten_person_stays_one_argument() {
-        let advice = Change::PersonForgotten { name: r"CORP\a `b` c".parse().unwrap() }.advice();
-        assert_eq!(with_quoted_commands(&advice), r"run `strongroom person forget 'CORP\a `b` c'`");
     }
 }

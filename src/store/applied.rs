@@ -1,7 +1,7 @@
 //! The applied position, the digest and the counts. Every batch, snapshot and comparison carries them.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::state::LogPosition;
+use strongroom_values::ids::LogPosition;
 
 use super::digest::{Digest, DigestValue, MILESTONE_EVERY, MILESTONES_MAX};
 use super::memtable::Changes;

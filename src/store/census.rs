@@ -12,7 +12,7 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
 use strongroom_domain::reports::kept::KeptCensus;
-use strongroom_domain::values::ids::ClusterId;
+use strongroom_values::ids::ClusterId;
 
 use super::directory::free_bytes;
 use super::snapshot::write::HashedFile;
@@ -110,9 +110,9 @@ mod tests {
     use strongroom_domain::reports::MachineFilter;
     use strongroom_domain::reports::census::LineOrder;
     use strongroom_domain::reports::kept::CensusKeeper;
+    use strongroom_domain::state::State as _;
     use strongroom_domain::state::memory::Memory;
-    use strongroom_domain::state::{LogPosition, State as _};
-    use strongroom_domain::values::ids::Timestamp;
+    use strongroom_values::ids::{LogPosition, Timestamp};
     use uuid::Uuid;
 
     use super::*;

@@ -14,11 +14,12 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
-use strongroom_domain::latest::Command;
+use strongroom_domain::command::Command;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{LostChange, of_unapplied};
-use strongroom_domain::state::{LogPosition, StateError};
-use strongroom_domain::values::sealed::sealed_bytes;
+use strongroom_domain::state::StateError;
+use strongroom_values::ids::LogPosition;
+use strongroom_values::sealed::sealed_bytes;
 
 use super::StoreError;
 use super::directory::DataDir;

@@ -1,6 +1,6 @@
 //! Opening the database, or rebuilding it from a snapshot.
 
-use strongroom_domain::state::LogPosition;
+use strongroom_values::ids::LogPosition;
 
 use super::applied::Applied;
 use super::database::Database;

@@ -8,8 +8,7 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{ClusterId, NodeId};
+use strongroom_values::ids::{ClusterId, LogPosition, NodeId};
 
 use super::StoreError;
 use super::directory::DataDir;

@@ -5,14 +5,12 @@
 //! `raft` module has restored the lost keys (see
 //! `raft::disk_loss::salvage` in the node). It takes as much disk as it did in use.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use strongroom_domain::audit::Heads;
 use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::audit::{AuditRecord, Heads};
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::salvage::is_ending;
 use strongroom_domain::state::Table;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};

@@ -11,13 +11,14 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use strongroom_domain::command::Reply;
-use strongroom_domain::latest::{Answer, Command};
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::latest::Answer;
 use strongroom_domain::reports::kept::ChangedRows;
+use strongroom_domain::state::Table;
 use strongroom_domain::state::cache::Cached;
-use strongroom_domain::state::{LogPosition, Table};
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;
+use strongroom_values::ids::LogPosition;
 use tokio::sync::oneshot;
 
 use super::applied::{Applied, Effect};

@@ -7,9 +7,11 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
-use strongroom_domain::latest::{Answer, Command};
-use strongroom_domain::state::{LogPosition, Row, Rows, State, StateError, Table};
+use strongroom_domain::command::Command;
+use strongroom_domain::latest::Answer;
+use strongroom_domain::state::{Row, Rows, State, StateError, Table};
 use strongroom_util::metrics::Counters;
+use strongroom_values::ids::LogPosition;
 
 use super::applied::{Applied, Effect};
 use super::database::{Database, ShortKey};
@@ -336,7 +338,7 @@ impl State for Transaction {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::cluster::DepartedNode;
-    use strongroom_domain::values::ids::Timestamp;
+    use strongroom_values::ids::Timestamp;
 
     use super::*;
     use crate::shared::{OpenDatabase, SharedState};

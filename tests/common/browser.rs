@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use super::{TestCluster, run};
 

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use serde_json::json;
 use strongroom_client::{Client, Deposit};
-use strongroom_domain::values::ids::{KeyId, MachineId, NodeId, RequestId};
 use strongroom_protocol::proto::CreateEnrolmentKeyRequest;
 use strongroom_protocol::tls::{DeviceKey, EnrolmentKey};
+use strongroom_values::ids::{KeyId, MachineId, NodeId, RequestId};
 use uuid::{Builder, Uuid};
 
 use crate::{TestCluster, deposit};

@@ -2,10 +2,10 @@
 
 use futures_util::StreamExt as _;
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::values::ids::NodeId;
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::FindRequest;
 use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_values::ids::NodeId;
+use strongroom_values::secret::Secret;
 
 use super::TestCluster;
 

@@ -34,12 +34,12 @@ use std::time::Duration;
 
 use strongroom_client::{Client, Deposit};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{KeyId, NodeId, Role};
-use strongroom_domain::values::secrets::{SecretKind, bitlocker};
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_protocol::proto::{Consistency, FindRequest, StatusResponse};
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_values::ids::{KeyId, NodeId, Role};
+use strongroom_values::secrets::{SecretKind, bitlocker};
 use tonic::transport::{Channel, Endpoint, Uri};
 use uuid::Uuid;
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use strongroom_client::{Client, ClientError};
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::{Consistency, FindRequest};
+use strongroom_values::ids::NodeId;
 use tokio::task::JoinSet;
 
 use super::{Judging, Kept, SOON, TestCluster, deposit, same};

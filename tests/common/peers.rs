@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::stream;
 use strongroom_config::{Config, TlsFiles};
-use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_node::raft::Committed;
 use strongroom_node::raft::network::peers::{PeerClient, Peers};
 use strongroom_node::raft::types::Member;
@@ -16,6 +15,7 @@ use strongroom_protocol::proto::peer::{
 };
 use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
 use strongroom_store::format;
+use strongroom_values::ids::{ClusterId, NodeId};
 use tonic::Status;
 
 use super::TestCluster;

@@ -1,7 +1,5 @@
 //! Compares two states row by row.
 
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::approvals;
 use strongroom_domain::access::approvals::reveal::{Approval, Overruled, UsedApproval};
 use strongroom_domain::access::credentials::enrolment::{DeviceRecord, EnrolmentKeyRecord, UsedCertificates};
 use strongroom_domain::access::credentials::invitations::{
@@ -15,11 +13,12 @@ use strongroom_domain::access::people::leavers::Disabled;
 use strongroom_domain::access::people::{Person, PersonIndex};
 use strongroom_domain::access::records::control::Control;
 use strongroom_domain::access::records::key_past::KeyPast;
-use strongroom_domain::audit::Heads;
+use strongroom_domain::access::{MachineAccess, approvals};
 use strongroom_domain::audit::earlier_releases::ReleaseProgress;
 use strongroom_domain::audit::expiry::AuditExpiry;
 use strongroom_domain::audit::journal::ReconciledEntry;
 use strongroom_domain::audit::notify::ReceiverRecord;
+use strongroom_domain::audit::{AuditRecord, Heads};
 use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
@@ -66,15 +65,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
         ReconciledEntry,
         ResealRecord
     );
-    compare!(
-        AuditExpiry,
-        latest::AuditRecord,
-        RequestRow,
-        RequestSlot,
-        RevealTally,
-        DenialTally,
-        ExemptionTally
-    );
+    compare!(AuditExpiry, AuditRecord, RequestRow, RequestSlot, RevealTally, DenialTally, ExemptionTally);
     compare!(ComplianceRecord, ComplianceChange, HistoryIndex, Exemption, CompliancePolicyRecord);
     compare!(ListRecord, ListPart, UsedCertificates, ReceiverRecord, DeviceRecord, EnrolmentKeyRecord);
     compare!(MachineAccess, Person, PersonIndex, Lineage);

@@ -3,10 +3,10 @@
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Escrow, Initialize, Reveal};
-use strongroom_domain::values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
-use strongroom_domain::values::sealed::{Fingerprint, Sealed};
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_node::raft::types::EncodedCommands;
+use strongroom_values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
 use uuid::Uuid;
 
 pub fn command(request: u64, role: Role, name: &str, action: Action) -> Command {
@@ -14,8 +14,8 @@ pub fn command(request: u64, role: Role, name: &str, action: Action) -> Command 
         request: RequestId(Uuid::from_u128(request.into())),
         at: Timestamp(1_700_000_000_000 + request),
         by: Identity::new("acme".parse().unwrap(), role, name).unwrap(),
-        source: Source { node: 1, address: "192.0.2.7".to_owned() },
-        action,
+        source: Source { node: 1, address: "192.0.2.7".to_owned() }.into(),
+        action: action.into(),
     }
 }
 

@@ -7,7 +7,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use strongroom_client::ClientError;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::SETTLE_TIMEOUT;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
@@ -15,6 +14,7 @@ use strongroom_protocol::proto::{
     AddMember, DemoteMember, MembershipChange, NodeStatus, PromoteMember, RemoveMember, ReplaceMember,
     StatusResponse, TransferLeader,
 };
+use strongroom_values::ids::NodeId;
 
 use crate::*;
 

@@ -5,10 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use openraft::storage::StorageHelper;
-use strongroom_domain::apply::apply;
 use strongroom_domain::command::{Command, Reply};
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::testing::apply;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_node::raft::types::TypeConfig;
 use strongroom_store::StoreError;
@@ -17,6 +16,7 @@ use strongroom_store::format::Payload;
 use strongroom_store::log::LogOptions;
 use strongroom_store::policy::SnapshotPolicy;
 use strongroom_store::state_store::StateStoreOptions;
+use strongroom_values::ids::LogPosition;
 use tempfile::TempDir;
 
 use super::{rows, sample};

@@ -5,14 +5,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use strongroom_client::RecoveredKey;
-use strongroom_domain::audit::journal::JournalPlace;
+use strongroom_domain::audit;
 use strongroom_domain::audit::latest::{AddedEvent, Event};
-use strongroom_domain::audit::{self, AuditEvent, AuditRecord, ChainHead, line};
+use strongroom_domain::audit::{AuditEvent, AuditRecord, line};
 use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
-use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::state::growth::Grown;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_protocol::proto::{NodeStatus, ReadAuditRequest, StatusResponse};
 use strongroom_store::directory::DataDir;
+use strongroom_trail::ChainHead;
+use strongroom_trail::line::link;
+use strongroom_values::ids::{JournalPlace, NodeId};
 
 use super::{Judging, TestCluster};
 
@@ -56,7 +59,7 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
     storage.replay_committed().await.expect("what is committed applies");
     let (mut records, view) = (Vec::<AuditRecord>::new(), storage.state_store.view().expect("a view"));
     let heads = lookup::heads(&view).expect("read");
-    while let page = lookup::audit(&view, records.len() as u64, AUDIT_PAGE_MAX).expect("the trail")
+    while let page = AuditRecord::after(&view, records.len() as u64, AUDIT_PAGE_MAX).expect("the trail")
         && !page.is_empty()
     {
         records.extend(page);
@@ -71,7 +74,7 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
 /// The records of a running node after `head`, without the events of releases after 0.2.0. The whole chain is checked.
 pub async fn audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
     let mut records = chain_after(test, node, head).await;
-    records.retain(|record| record.to_latest().event.released().is_some());
+    records.retain(|record| record.event.released().is_some());
     records
 }
 
@@ -82,9 +85,8 @@ async fn chain_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<A
     while let Some(page) = trail.next().await.expect("it goes on") {
         for read in page.records {
             let _judging = Judging;
-            let stated = line::parse(&read.line).expect("a record");
-            assert!(stated.genuine, "record {} at node {node}", read.seq);
-            records.push(stated.record);
+            assert!(link(&read.line).expect("a record").genuine, "record {} at node {node}", read.seq);
+            records.push(line::read(&read.line).expect("a known event").0);
         }
     }
     let _judging = Judging;
@@ -98,8 +100,8 @@ async fn chain_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<A
 pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
     let mut records = chain_after(test, node, head).await;
     let is_salvaged = |last: &mut AuditRecord| {
-        matches!(last.event, AuditEvent::KeySalvaged { .. })
-            || matches!(last.to_latest().event, Event::Added(AddedEvent::ChangeSalvaged { .. }))
+        matches!(last.event, Event::Released(AuditEvent::KeySalvaged { .. }))
+            || matches!(last.event, Event::Added(AddedEvent::ChangeSalvaged { .. }))
     };
     while records.pop_if(is_salvaged).is_some() {}
     records
@@ -109,8 +111,8 @@ pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHe
 pub fn named(records: &[AuditRecord]) -> BTreeMap<JournalPlace, usize> {
     let mut named = BTreeMap::new();
     for record in records {
-        if let AuditEvent::RevealReconciled { place, .. } | AuditEvent::RevealRepeated { place, .. } =
-            &record.event
+        if let Grown::Released(AuditEvent::RevealReconciled { place, .. })
+        | Grown::Released(AuditEvent::RevealRepeated { place, .. }) = &record.event
         {
             *named.entry(*place).or_default() += 1;
         }
@@ -129,8 +131,10 @@ pub fn shown(records: &[AuditRecord]) -> BTreeMap<String, usize> {
     let mut shown = BTreeMap::new();
     for record in records {
         let reason = match &record.event {
-            AuditEvent::Reveal { reason, denied: None, .. } => reason,
-            AuditEvent::RevealReconciled { reveal, .. } if reveal.was_shown() => &reveal.reason,
+            Grown::Released(AuditEvent::Reveal { reason, denied: None, .. }) => reason,
+            Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) if reveal.was_shown() => {
+                &reveal.reason
+            }
             _ => continue,
         };
         *shown.entry(reason.clone()).or_default() += 1;

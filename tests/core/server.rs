@@ -8,7 +8,8 @@ use hyper_util::rt::TokioIo;
 use strongroom_config::Config;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Reveal};
-use strongroom_domain::values::ids::{KeyId, NodeId, RequestId, Role, Timestamp};
+use strongroom_domain::state::growth::Grown;
+use strongroom_domain::testing::logged;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::raft::network::peers::{PeerClient, Peers};
 use strongroom_node::raft::types::Member;
@@ -20,6 +21,7 @@ use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
 use strongroom_store::format;
 use strongroom_testing as common;
+use strongroom_values::ids::{KeyId, NodeId, RequestId, Role, Timestamp};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -109,14 +111,14 @@ fn command_from(node: NodeId) -> Vec<u8> {
         request: RequestId(Uuid::new_v4()),
         at: Timestamp(1),
         by: "spiffe://test/helpdesk-advanced/desk".parse().expect("an identity"),
-        source: Source { node, address: "192.0.2.1:1".to_owned() },
-        action: Action::Reveal(Reveal {
+        source: Source { node, address: "192.0.2.1:1".to_owned() }.into(),
+        action: Grown::Released(Action::Reveal(Reveal {
             key_id: KeyId(Uuid::new_v4()),
             user: None,
             reason: "locked out".parse().expect("a reason"),
-        }),
+        })),
     };
-    format::encode(&command)
+    format::encode(&logged(&command))
 }
 
 #[track_caller]

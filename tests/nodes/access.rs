@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::Duration;
 
-use strongroom_domain::values::ids::Role;
 use strongroom_protocol::tls::ca::{Authority, IssueRequest, Selector, Validity};
+use strongroom_values::ids::Role;
 
 use crate::common::*;
 

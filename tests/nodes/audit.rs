@@ -8,7 +8,7 @@ use std::process::Output;
 use serde_json::Value;
 use strongroom_client::Client;
 use strongroom_domain::audit::line;
-use strongroom_domain::values::ids::{KeyId, NodeId};
+use strongroom_values::ids::{KeyId, NodeId};
 
 use crate::common::*;
 
@@ -242,11 +242,11 @@ async fn tampering_with_an_export_is_detected() {
     );
 
     // By somebody who knows how records are hashed; with nothing new in the cluster, and with something new.
-    let mut record = line::parse(export.last().expect("one")).expect("a record").record;
+    let mut record = line::read(export.last().expect("one")).expect("a record").0;
     record.by.name = "somebody-else".to_owned();
     let foreign = with(&|lines| {
         lines.pop();
-        lines.push(line::render(&record));
+        lines.push(record.line());
     });
     desk.assert_found(&foreign, last, "altered");
     let unsigned = desk.file("foreign.jsonl", &foreign[1..]);

@@ -21,8 +21,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use strongroom_domain::values::ids::Role;
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_values::ids::Role;
 use uuid::Uuid;
 
 use crate::common::*;

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use strongroom_client::ClientError;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::NodePlan;
 use strongroom_protocol::proto::StatusResponse;
+use strongroom_values::ids::NodeId;
 
 use crate::backup::done;
 use crate::common::steps::{escrow, escrow_at_once, peer, repeat, wait_for_feature_level};

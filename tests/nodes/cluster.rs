@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use strongroom_domain::state::memory::Memory;
-use strongroom_domain::values::ids::{NodeId, Role};
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_protocol::proto::{Consistency, NodeStatus};
 use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest};
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::{self, Payload};
+use strongroom_values::ids::{NodeId, Role};
 
 use crate::common::steps::signal;
 use crate::common::*;

@@ -6,11 +6,11 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 use strongroom_client::{BulkAnswer, ClientError, Deposit, ExemptionDecision};
-use strongroom_domain::compliance::Requirements;
-use strongroom_domain::machines::reported::words::Protector;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_protocol::proto::ReportRequest;
+use strongroom_values::ids::{NodeId, Timestamp};
+use strongroom_values::requirements::Requirements;
+use strongroom_values::words::Protector;
 
 use crate::common::*;
 

@@ -7,10 +7,10 @@ use std::process::Output;
 use serde_json::Value;
 use strongroom_domain::access::disclosure::DENIALS_PER_HOUR_MAX;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use strongroom_protocol::proto::StatusResponse;
+use strongroom_values::ids::NodeId;
 use uuid::Uuid;
 
 use crate::common::steps::{done, escrow, peer, refused};

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::json;
 use strongroom_client::{Client, QuietRound};
 use strongroom_domain::latest::AgentReport;
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
 
 use crate::common::fleet::{Rollout, intune_export, key_of, table};
 use crate::common::*;
@@ -62,7 +62,7 @@ async fn an_escrow_and_a_check_in_of_an_enrolled_device_stay_within_their_budget
             cluster: String::new(),
             machine: key.machine.clone(),
             document: String::new(),
-            own: AgentReport::default(),
+            own: AgentReport::default().to_json(),
             may_change: None,
             receipts: Vec::new(),
         };
@@ -77,8 +77,7 @@ async fn an_escrow_and_a_check_in_of_an_enrolled_device_stay_within_their_budget
     check(&test, ("a first check-in", DEVICES), [12, 26, 20, 8, 880, 580], async {
         for (client, _, round) in &mut devices {
             client.confirm_key(&round.machine, round.receipts[0].key_id).await.expect("confirmed");
-            round.cluster =
-                client.put_agent_report(&report(round), Some(&round.own)).await.expect("taken").cluster;
+            round.cluster = client.put_agent_report(&report(round), &round.own).await.expect("taken").cluster;
         }
     })
     .await;

@@ -6,9 +6,10 @@ use serde_json::Value;
 use strongroom_client::Deposit;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Escrow, Reply};
-use strongroom_domain::values::ids::{KeyId, NodeId, RequestId, Timestamp};
-use strongroom_domain::values::sealed::{Fingerprint, Sealed};
+use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::NodeStatus;
+use strongroom_values::ids::{KeyId, NodeId, RequestId, Timestamp};
+use strongroom_values::sealed::{Fingerprint, Sealed};
 use uuid::Uuid;
 
 use crate::common::peers::{caller_as, propose};
@@ -151,8 +152,8 @@ pub async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
         request: RequestId(Uuid::new_v4()),
         at: Timestamp(1),
         by: "spiffe://test/importer/migration".parse().expect("an identity"),
-        source: Source { node: from, address: String::new() },
-        action: Action::Escrow(escrow),
+        source: Source { node: from, address: String::new() }.into(),
+        action: Grown::Released(Action::Escrow(escrow)),
     };
     let mut caller = caller_as(test, from, leader, true).await;
     let committed = propose(&mut caller, strongroom_testing::sample::encoded(&command)).await.expect("taken");

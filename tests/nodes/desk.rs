@@ -1,8 +1,8 @@
 //! The help desk over the real ports: the policy, limits and approvals are the same on every node.
 
 use strongroom_client::ClientError;
-use strongroom_domain::values::ids::{KeyId, Role};
 use strongroom_protocol::proto::Consistency;
+use strongroom_values::ids::{KeyId, Role};
 use tokio::task::JoinSet;
 
 use crate::common::steps::{done, escrow, wait_for_feature_level};

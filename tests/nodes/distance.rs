@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::ClusterPlan;
+use strongroom_values::ids::NodeId;
 
 use crate::common::network::Network;
 use crate::common::*;

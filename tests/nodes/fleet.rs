@@ -12,9 +12,9 @@ use strongroom_agent::{Agent, AgentError, AgentErrorKind, KeyStanding, Uplink};
 use strongroom_client::CALL_TIMEOUT;
 use strongroom_config::AgentSettings;
 use strongroom_domain::machines::reported::MachineReport;
-use strongroom_domain::values::ids::Role;
-use strongroom_domain::values::secrets::luks;
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_values::ids::Role;
+use strongroom_values::secrets::luks;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 

@@ -9,11 +9,11 @@ use aws_lc_rs::digest::{SHA256, digest};
 use strongroom_client::Deposit;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::state::Row;
-use strongroom_domain::values::ids::{KeyId, NodeId};
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::{Consistency, FindRequest, NodeStatus, StatusResponse};
 use strongroom_store::applied::Applied;
 use strongroom_store::format;
+use strongroom_values::ids::{KeyId, NodeId};
+use strongroom_values::secret::Secret;
 
 use crate::common::*;
 

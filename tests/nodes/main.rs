@@ -35,6 +35,7 @@ mod import;
 mod input;
 mod install;
 mod keyring;
+mod library;
 mod lists;
 mod many_keys;
 mod membership;

@@ -8,8 +8,8 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::StatusResponse;
+use strongroom_values::ids::NodeId;
 
 use crate::common::steps::{done, escrow, refused};
 use crate::common::trail::all_on_record;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::StatusResponse;
+use strongroom_values::ids::NodeId;
 
 use crate::clones::{CLONE, clone_into};
 use crate::common::steps::{escrow, repeat};

@@ -4,8 +4,8 @@ use std::fs;
 
 use strongroom_client::Deposit;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::{FindRequest, ReadAuditRequest};
+use strongroom_values::ids::MachineId;
 
 use crate::common::*;
 

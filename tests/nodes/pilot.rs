@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::latest::{AgentReport, HardwareTest, MayChange};
+use strongroom_domain::latest::{AgentReport, HardwareTest};
 use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{MachineId, NodeId};
 use strongroom_node::raft::now;
 use strongroom_protocol::proto::{Consistency, StatusResponse};
+use strongroom_values::ids::{MachineId, NodeId};
+use strongroom_values::requirements::MayChange;
 
 use crate::common::network::{Cut, three_nodes_on_a_network};
 use crate::common::*;
@@ -56,7 +57,7 @@ async fn an_officer_stops_a_group_and_no_older_file_releases_it() {
     assert_eq!(told(None).await, Some(MayChange::Nothing));
     let older = agent.show_requirements(PC).await.expect("told");
     assert!(!older.enforce && older.exempt, "as an agent of 0.2.0 asks");
-    assert!(!agent.agent_requirements(&pc(), None).await.expect("told").released.is_exempt);
+    assert!(!agent.agent_requirements(&pc(), None).await.expect("told").is_exempt);
     let show =
         |more: &[&str]| test.strongroom("auditor", &[1], &[&["compliance", "policy", "show"], more].concat());
     assert_eq!(parsed(show(&[]))["policy"]["groups"][0]["may_change"], "nothing");
@@ -106,7 +107,7 @@ async fn errors_readiness_and_an_unusual_recovery_reach_the_reports() {
             "error": {"code": DeviceError::NEEDS_PERSON},
             "volumes": [{"volume": "C:", "kind": "os", "protection": "on", "conversion": "encrypted"}],
         });
-        agent.put_agent_report(&document.to_string(), Some(own)).await.expect("stored").index
+        agent.put_agent_report(&document.to_string(), &own.to_json()).await.expect("stored").index
     };
     let error = |code| DeviceError { code, text: "C: failed".to_owned() };
     let mut own = AgentReport {

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom_client::{Client, ClientError, Deposit, Report};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_node::service::compliance::UPLOADERS_MAX;
 use strongroom_node::service::report::REPORTS_MAX;
 use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
@@ -17,6 +16,7 @@ use strongroom_protocol::proto::{
     Consistency, GetComplianceRequest, PutManyRequest, PutManyResponse, ReportHeader, ReportRequest,
     ReportRow, StatusResponse, UploadOutcome,
 };
+use strongroom_values::ids::{NodeId, Timestamp};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};

@@ -9,9 +9,8 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use strongroom_client::{Client, ClientError, Deposit};
 use strongroom_config::Config;
-use strongroom_domain::audit::{self, AuditEvent};
+use strongroom_domain::audit::{self, AuditEvent, AuditRecord};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::raft::recovery::Allowed;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
@@ -19,6 +18,7 @@ use strongroom_node::server::recover::{RecoverError, RecoveryOrder, recover};
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_store::directory::DataDir;
+use strongroom_values::ids::{ClusterId, NodeId};
 
 use crate::common::peers::{caller_of, every_peer_call};
 use crate::common::*;
@@ -150,13 +150,17 @@ async fn audit_of(test: &TestCluster, node: NodeId) -> (ClusterId, Vec<AuditEven
     storage.replay_committed().await.expect("what is committed applies");
     let (cluster, records, heads) = {
         let view = storage.state_store.view().expect("a view");
-        let records = lookup::audit(&view, 0, usize::MAX).expect("the trail");
+        let records = AuditRecord::after(&view, 0, usize::MAX).expect("the trail");
         let cluster = lookup::cluster(&view).expect("read").expect("a cluster").id;
         (cluster, records, lookup::heads(&view).expect("read"))
     };
-    assert_eq!(audit::follow(&records, audit::ChainHead::default()), Ok(heads.audit), "the chain is whole");
+    assert_eq!(
+        audit::follow(&records, strongroom_trail::ChainHead::default()),
+        Ok(heads.audit),
+        "the chain is whole"
+    );
     storage.close().await.expect("closed");
-    (cluster, records.into_iter().map(|record| record.event).collect())
+    (cluster, records.into_iter().filter_map(|record| record.event.released().cloned()).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]

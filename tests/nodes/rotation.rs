@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{KeyId, MachineId, NodeId, Role};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::bitlocker;
 use strongroom_protocol::proto::{FindRequest, Key};
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_values::ids::{KeyId, MachineId, NodeId, Role};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::bitlocker;
 
 use crate::common::*;
 

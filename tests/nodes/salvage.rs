@@ -5,14 +5,16 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use strongroom_client::Deposit;
-use strongroom_domain::apply::SALVAGED_PER_ENTRY_MAX;
-use strongroom_domain::audit::{AuditEvent, ChainHead};
-use strongroom_domain::values::secret::Secret;
+use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::server::offline::OfflineDisk;
 use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
 use strongroom_protocol::proto::salvage_answer::Answer;
 use strongroom_protocol::proto::{EscrowRequest, KeptKey, LostKey, SalvageRequest};
+use strongroom_trail::ChainHead;
+use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
+use strongroom_values::secret::Secret;
 use tonic::Code;
 
 use crate::common::steps::{done, escrow, refused};
@@ -112,7 +114,8 @@ async fn missing_keys_are_salvaged_from_the_disk_of_an_old_node() {
     let recovered = desk.recover(taken, "locked out", None).await.expect("shown");
     assert!(same(&recovered.secret, &other.secret), "what came under its id meanwhile");
     let trail = audit_after(&test, 1, ChainHead::default()).await;
-    let salvaged = trail.iter().filter(|record| matches!(record.event, AuditEvent::KeySalvaged { .. }));
+    let salvaged =
+        trail.iter().filter(|record| matches!(record.event, Grown::Released(AuditEvent::KeySalvaged { .. })));
     assert_eq!(salvaged.count(), lost.len(), "each is on record once");
 }
 

@@ -5,21 +5,20 @@ use std::fs;
 use strongroom_client::ClientError;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::audit::ChainHead;
 use strongroom_domain::command::{Action, Command, Escrow};
-use strongroom_domain::keys::KeyState;
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
-use strongroom_domain::values::sealed::{Fingerprint, Sealed};
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_node::seal::{Keyring, NodeKey};
-use strongroom_protocol::proto::ClusterOrigin;
 use strongroom_protocol::proto::peer::{HandOverRequest, Introduction};
-use strongroom_protocol::proto::{ClusterFork, FindRequest, StatusResponse};
+use strongroom_protocol::proto::{ClusterFork, ClusterOrigin, FindRequest, StatusResponse};
 use strongroom_store::format;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{ClusterId, LogPosition, NodeId, RequestId, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
 use uuid::Uuid;
 
 use crate::agent::device::{Device, KEY_FILE};
@@ -176,11 +175,11 @@ fn unapplied_escrow() -> Unapplied {
         request: RequestId(Uuid::max()),
         at: Timestamp(1),
         by: "spiffe://acme/importer/import".parse().expect("an identity"),
-        source: Source { node: 2, address: String::new() },
-        action: Action::Escrow(escrow),
+        source: Source { node: 2, address: String::new() }.into(),
+        action: Grown::Released(Action::Escrow(escrow)),
     };
     let mut unapplied = Unapplied::default();
-    unapplied.add(LogPosition::default(), &command);
+    unapplied.collect(LogPosition::default(), &command);
     unapplied
 }
 

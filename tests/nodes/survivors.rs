@@ -7,11 +7,10 @@ use prost::Message as _;
 use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::credentials::source::{Source, Subject};
-use strongroom_domain::audit::{AuditEvent, ChainHead};
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::command::{Action, Command};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Identity, NodeId, RequestId, Role};
-use strongroom_domain::values::secret::Secret;
+use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use strongroom_protocol::proto::RecoverRequest;
@@ -19,6 +18,9 @@ use strongroom_protocol::proto::peer::RelayRequest;
 use strongroom_protocol::proto::peer::relay_request::Question;
 use strongroom_protocol::proto::peer::relay_response::Answer;
 use strongroom_store::format;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{Identity, NodeId, RequestId, Role};
+use strongroom_values::secret::Secret;
 use uuid::Uuid;
 
 use crate::common::trail::*;
@@ -121,7 +123,7 @@ async fn without_a_quorum_the_survivor_with_the_newer_state_decides() {
     }
     assert_eq!(recorded(&test, &five).await, once(&["by gRPC", "by portal"]));
     for record in audit_after(&test, 1, ChainHead::default()).await {
-        if let AuditEvent::RevealReconciled { reveal, .. } = record.event {
+        if let Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) = record.event {
             assert_eq!(reveal.source.node, fresh, "the record names the node that decided: {reveal:?}");
         }
     }
@@ -147,9 +149,16 @@ async fn a_peer_gets_a_key_only_sealed_and_only_for_the_account_that_has_the_nam
     {
         let action = Action::Access(AccessAction::SignIn(user_name.parse().expect("a user"), Vec::new()));
         let (request, by) = (RequestId(Uuid::new_v4()), user(name));
-        let sign_in =
-            Command { request, at: strongroom_node::service::now(), by, source: source(account), action };
-        peers::propose(&mut peer, format::encode(&sign_in)).await.expect("bound");
+        let sign_in = Command {
+            request,
+            at: strongroom_node::service::now(),
+            by,
+            source: source(account).into(),
+            action: action.into(),
+        };
+        peers::propose(&mut peer, format::encode(&strongroom_domain::testing::logged(&sign_in)))
+            .await
+            .expect("bound");
     }
     let mut ask = async |account| {
         let (request_id, key_id) = (Uuid::new_v4().to_string(), key(1).to_string());

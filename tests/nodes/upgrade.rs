@@ -9,14 +9,15 @@ use std::time::Instant;
 use strongroom_client::Deposit;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command as Entry};
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, RequestId, Timestamp};
+use strongroom_domain::state::growth::Grown;
+use strongroom_domain::testing::logged;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_store::directory::{DIRECTORY_FORMAT, DataDir};
 use strongroom_store::format::{self, Payload, VERSION};
+use strongroom_values::ids::{LogPosition, NodeId, RequestId, Timestamp};
 
 use crate::common::*;
 
@@ -298,10 +299,10 @@ async fn a_command_of_a_newer_release_stops_the_replica_and_says_why() {
         request: RequestId(uuid::Uuid::new_v4()),
         at: Timestamp(1),
         by: "spiffe://test/node/1".parse().expect("an identity"),
-        source: Source { node: 1, address: String::new() },
-        action: Action::RaiseFeatureLevel(FeatureLevel(2)),
+        source: Source { node: 1, address: String::new() }.into(),
+        action: Grown::Released(Action::RaiseFeatureLevel(FeatureLevel(2))),
     };
-    let mut bytes = format::encode(&command);
+    let mut bytes = format::encode(&logged(&command));
     // The action stands last: which, and the level.
     let which = bytes.len() - 2;
     bytes[which] = 200;

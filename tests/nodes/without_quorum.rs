@@ -11,11 +11,10 @@ use serde_json::Value;
 use strongroom_client::{Client, ClientError, RecoveredKey};
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::audit::journal::degraded::PendingEntries;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, JournalPlace, Knowledge};
-use strongroom_domain::audit::{AuditEvent, AuditRecord, ChainHead};
-use strongroom_domain::state::LogPosition;
+use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, RequestId, Timestamp};
+use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
 use strongroom_protocol::proto::{
@@ -23,6 +22,8 @@ use strongroom_protocol::proto::{
 };
 use strongroom_store::journal::{Journal, JournalError};
 use strongroom_store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{JournalPlace, LogPosition, NodeId, RequestId, Timestamp};
 
 use crate::common::steps::signal;
 use crate::common::trail::*;
@@ -146,7 +147,9 @@ async fn reveals_of_a_restarted_lone_survivor_are_audited_in_the_new_cluster() {
         let reconciled: Vec<_> = records
             .iter()
             .filter_map(|record| match &record.event {
-                AuditEvent::RevealReconciled { place, reveal } if reveal.source.node == 1 => {
+                Grown::Released(AuditEvent::RevealReconciled { place, reveal })
+                    if reveal.source.node == 1 =>
+                {
                     Some((place.sequence, reveal.clone(), record.at))
                 }
                 _ => None,
@@ -426,8 +429,10 @@ fn approvals(records: &[AuditRecord]) -> BTreeMap<JournalPlace, (usize, String)>
     let mut found: BTreeMap<JournalPlace, (usize, String)> = BTreeMap::new();
     for record in records {
         let (place, says) = match &record.event {
-            AuditEvent::ApprovalAskReconciled { place, ask } => (place, format!("asked {}", ask.approval)),
-            AuditEvent::ApprovalDecisionReconciled { place, decision } => {
+            Grown::Released(AuditEvent::ApprovalAskReconciled { place, ask }) => {
+                (place, format!("asked {}", ask.approval))
+            }
+            Grown::Released(AuditEvent::ApprovalDecisionReconciled { place, decision }) => {
                 let outcome = match (&decision.denied, decision.granted) {
                     (Some(_), _) => "denied",
                     (None, true) => "granted",
@@ -435,7 +440,7 @@ fn approvals(records: &[AuditRecord]) -> BTreeMap<JournalPlace, (usize, String)>
                 };
                 (place, format!("{outcome} {}", decision.approval))
             }
-            AuditEvent::RevealReconciled { place, reveal } => {
+            Grown::Released(AuditEvent::RevealReconciled { place, reveal }) => {
                 let approval = reveal.approval.map(|approval| approval.to_string()).unwrap_or_default();
                 (place, format!("shown {approval}"))
             }
@@ -557,7 +562,7 @@ async fn an_approval_at_a_lone_survivor_is_used_and_audited_once() {
         assert_eq!(entries, expected.map(|says| (1, says)), "node {node}");
         assert_eq!(shown(&records), BTreeMap::from([("roof on fire".to_owned(), 1)]));
         let refused = records.iter().filter(|record| {
-            matches!(&record.event, AuditEvent::ApprovalRefused { approval, .. } if approval.to_string() == again)
+            matches!(&record.event, Grown::Released(AuditEvent::ApprovalRefused { approval, .. }) if approval.to_string() == again)
         });
         assert_eq!(refused.count(), 1, "node {node}: what was tried after the heal is on record as well");
     }
@@ -612,7 +617,7 @@ async fn a_removed_node_hands_over_the_reveals_of_a_lost_node() {
     let records = audit_of(&test, 1).await;
     assert_eq!(shown(&records), BTreeMap::from([("told".to_owned(), 1)]));
     let decided_by = records.iter().find_map(|record| match &record.event {
-        AuditEvent::RevealReconciled { reveal, .. } => Some(reveal.source.node),
+        Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) => Some(reveal.source.node),
         _ => None,
     });
     assert_eq!(decided_by, Some(4));

@@ -8,13 +8,13 @@
 //! crash.
 
 use strongroom_client::Deposit;
-use strongroom_domain::machines::reported::words::{Conversion, Protection};
-use strongroom_domain::order::Order as _;
-use strongroom_domain::values::ids::{KeyId, Timestamp};
-use strongroom_domain::values::secrets::SecretKind;
-use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_util::shell;
+use strongroom_values::ids::{KeyId, Timestamp};
+use strongroom_values::order::Order as _;
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::{Conversion, Protection};
 
 use super::codes::CallError;
 use super::state::elapsed;

@@ -42,7 +42,7 @@ mod work;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 pub use self::policy::mbam_interval;
 pub use self::prompts::PromptBroker;
@@ -115,7 +115,7 @@ impl FromStr for Mode {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        match strongroom_domain::values::typed::letters(text).as_str() {
+        match strongroom_values::typed::letters(text).as_str() {
             "auto" => Ok(Self::Auto),
             "manage" => Ok(Self::Manage),
             "escrowonly" => Ok(Self::EscrowOnly),
@@ -128,7 +128,7 @@ impl FromStr for DirectoryBackup {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let (active_directory, entra) = match strongroom_domain::values::typed::letters(text).as_str() {
+        let (active_directory, entra) = match strongroom_values::typed::letters(text).as_str() {
             "none" => (false, false),
             "activedirectory" | "ad" => (true, false),
             "entra" => (false, true),

@@ -2,7 +2,7 @@
 //! changes it only by order, and escrows its password under a name that gives this computer's users no access.
 
 use strongroom_domain::machines::reported::facts::RECOVERY_KEYS_MAX;
-use strongroom_domain::machines::reported::words::{Conversion, VolumeKind};
+use strongroom_values::words::{Conversion, VolumeKind};
 
 use super::round::data_name;
 use super::volume::WITH_TPM;

@@ -2,10 +2,10 @@
 
 use strongroom_dialog::{SecretRule, Topic, Typed};
 use strongroom_domain::latest::HardwareTest;
-use strongroom_domain::machines::reported::words::{
+use strongroom_values::tally::{DAY_MS, HOUR_MS};
+use strongroom_values::words::{
     Conversion, DriveRule, MachineType, Protection, Protector, TpmState, VolumeKind,
 };
-use strongroom_domain::values::tally::{DAY_MS, HOUR_MS};
 
 use super::Cluster;
 use super::codes::cause;

@@ -5,10 +5,9 @@
 use std::time::Duration;
 
 use strongroom_dialog::SecretRule;
-use strongroom_domain::compliance::Requirements;
 use strongroom_domain::compliance::policy::asks_for_pin;
-use strongroom_domain::latest::MayChange;
-use strongroom_domain::machines::reported::words::{Cipher, DriveRule, Protector, VolumeKind};
+use strongroom_values::requirements::{MayChange, Requirements};
+use strongroom_values::words::{Cipher, DriveRule, Protector, VolumeKind};
 
 use super::{Mode, Order, Windows};
 use crate::AgentError;

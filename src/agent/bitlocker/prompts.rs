@@ -4,8 +4,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use strongroom_dialog::{Answer, Outcome, Question, Questions, Topic, Typed};
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::Timestamp;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 use uuid::Uuid;

@@ -2,7 +2,7 @@
 
 use strongroom_dialog::{Outcome, Topic, Typed};
 use strongroom_domain::latest::HardwareTest;
-use strongroom_domain::machines::reported::words::{Conversion, Protection, Protector, VolumeKind};
+use strongroom_values::words::{Conversion, Protection, Protector, VolumeKind};
 
 use super::codes::{CallError, THIN_STORAGE};
 use super::plan::{AFTER_TEST, Unlock};

@@ -5,8 +5,8 @@
 //! every secret.
 
 use strongroom_dialog::Topic;
-use strongroom_domain::machines::reported::words::{Conversion, Protection, Protector, TpmState, VolumeKind};
-use strongroom_domain::values::ids::{KeyId, Timestamp};
+use strongroom_values::ids::{KeyId, Timestamp};
+use strongroom_values::words::{Conversion, Protection, Protector, TpmState, VolumeKind};
 
 use super::volume::{WITH_PIN, WITH_TPM};
 use super::work::{VolumeWork, WorkError};

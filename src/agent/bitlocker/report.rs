@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use strongroom_domain::latest::AgentReport;
 use strongroom_domain::machines::reported::facts::RECOVERY_KEYS_MAX;
-use strongroom_domain::machines::reported::words::{
+use strongroom_domain::machines::reported::{Code, DevicePolicy, VolumeReport};
+use strongroom_values::words::{
     Conversion, DriveRule, Enforcement, Protection, Protector, TpmState, VolumeKind,
 };
-use strongroom_domain::machines::reported::{Code, DevicePolicy, VolumeReport};
 
 use super::Cluster;
 use super::policy::{Policies, has_mbam_client};

@@ -2,10 +2,10 @@
 
 use std::cell::RefCell;
 
-use strongroom_domain::latest::{MayChange, Requirements};
-use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
-use strongroom_domain::order::Order as _;
-use strongroom_domain::values::ids::{MachineId, VolumeId};
+use strongroom_values::ids::{MachineId, VolumeId};
+use strongroom_values::order::Order as _;
+use strongroom_values::requirements::{MayChange, Requirements};
+use strongroom_values::words::{Conversion, Protection, VolumeKind};
 use uuid::Uuid;
 
 use super::codes::CallError;
@@ -137,8 +137,7 @@ pub async fn round_with(
     let (dir, drives) = match state.last_report.as_ref().filter(|_| order.is_none() && problems.is_empty()) {
         Some(last) => {
             // This context only describes the computer, by the requirements of the last report.
-            let requirements =
-                Requirements { released: last.requirements.clone(), may_change: state.may_change };
+            let requirements = Requirements { may_change: state.may_change, ..last.requirements.clone() };
             let before = Round {
                 setup,
                 windows,
@@ -227,11 +226,7 @@ impl<C: Cluster> Round<'_, C> {
         static UNKNOWN: std::sync::LazyLock<Requirements> = std::sync::LazyLock::new(Requirements::default);
         Policies {
             windows: self.windows,
-            cluster: &self
-                .instructions
-                .as_ref()
-                .map_or(&*UNKNOWN, |instructions| &instructions.requirements)
-                .released,
+            cluster: self.instructions.as_ref().map_or(&*UNKNOWN, |instructions| &instructions.requirements),
             may_change: self.may_change,
         }
     }

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use strongroom_dialog::Typed;
-use strongroom_domain::machines::reported::words::{Conversion, Protection, TpmState, VolumeKind};
+use strongroom_values::words::{Conversion, Protection, TpmState, VolumeKind};
 use uuid::Uuid;
 
 use super::codes::cause;

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use strongroom_dialog::{Outcome, Topic};
-use strongroom_domain::machines::reported::words::{Conversion, Protector};
+use strongroom_values::words::{Conversion, Protector};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::policy::Limit;

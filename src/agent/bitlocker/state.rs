@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::latest::HardwareTest;
-use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
-use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::words::{Conversion, Protection, VolumeKind};
 
 use super::DirectoryBackup;
 use crate::{AgentState, Recovery};

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_domain::machines::reported::words::{TpmState, VolumeKind};
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::words::{TpmState, VolumeKind};
 use uuid::Uuid;
 use zeroize::Zeroize;
 

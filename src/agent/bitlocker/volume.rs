@@ -2,9 +2,9 @@
 
 use strongroom_dialog::Typed;
 use strongroom_domain::latest::{HardwareTest, SecureBootBinding};
-use strongroom_domain::machines::reported::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
-use strongroom_domain::values::ids::KeyId;
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::ids::KeyId;
+use strongroom_values::secret::Secret;
+use strongroom_values::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
 use uuid::Uuid;
 
 use super::codes::{CallError, NOT_ACTIVATED};

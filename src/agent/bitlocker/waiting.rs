@@ -1,7 +1,7 @@
 //! When the agent waits before it protects a volume: an administrator or Windows may be in the middle of a change.
 
-use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
-use strongroom_domain::values::tally::{DAY_MS, HOUR_MS};
+use strongroom_values::tally::{DAY_MS, HOUR_MS};
+use strongroom_values::words::{Conversion, Protection, VolumeKind};
 
 use super::plan::AFTER_TEST;
 use super::state::elapsed;

@@ -2,8 +2,8 @@
 
 use strongroom_dialog::{Question, SecretRule, Topic};
 use strongroom_domain::latest::HardwareTest;
-use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
 use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_values::words::{Conversion, Protection, VolumeKind};
 
 use super::codes::{CallError, WRONG_PIN};
 use super::policy::Limit;

@@ -1,7 +1,7 @@
 //! What the cluster allows the agent to change, and what the agent holds back for that reason.
 
-use strongroom_domain::latest::MayChange;
-use strongroom_domain::machines::reported::facts::TEXT_MAX_BYTES;
+use strongroom_values::limits::TEXT_MAX_BYTES;
+use strongroom_values::requirements::MayChange;
 
 use crate::AgentErrorKind::Denied;
 use crate::report::reportable;

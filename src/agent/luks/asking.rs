@@ -4,7 +4,7 @@
 use std::process::Stdio;
 
 use strongroom_dialog::{Outcome, Topic};
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::secret::Secret;
 use uuid::Uuid;
 
 use super::key_files::KeyFiles;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::process::geteuid;
-use strongroom_domain::values::ids::KeyId;
+use strongroom_values::ids::KeyId;
 use tokio::process::Command;
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use strongroom_domain::machines::reported::words::VolumeKind;
-use strongroom_domain::order::Order as _;
+use strongroom_values::order::Order as _;
+use strongroom_values::words::VolumeKind;
 
 use super::program;
 use crate::error::AgentError;

@@ -9,8 +9,8 @@ use std::path::Path;
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use strongroom_domain::machines::reported::words::{Cipher, Protector};
-use strongroom_domain::values::ids::KeyId;
+use strongroom_values::ids::KeyId;
+use strongroom_values::words::{Cipher, Protector};
 use uuid::Uuid;
 
 use crate::error::AgentErrorKind::{Failed, Invalid};

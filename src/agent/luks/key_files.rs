@@ -8,10 +8,10 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::process::geteuid;
-use strongroom_domain::values::ids::KeyId;
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::luks;
 use strongroom_util::private_file;
+use strongroom_values::ids::KeyId;
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::luks;
 use uuid::Uuid;
 
 use crate::error::AgentErrorKind::{Failed, Invalid};

@@ -34,8 +34,8 @@ mod volume;
 use std::path::{Path, PathBuf};
 
 use strongroom_dialog::{Outcome, Topic};
-use strongroom_domain::latest::MayChange;
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::requirements::MayChange;
+use strongroom_values::secret::Secret;
 use uuid::Uuid;
 
 pub use self::asking::Asking;

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, IFlags, XattrFlags};
 use rustix::process::geteuid;
-use strongroom_domain::values::ids::KeyId;
-use strongroom_domain::values::secret::Secret;
 use strongroom_util::private_file;
+use strongroom_values::ids::KeyId;
+use strongroom_values::secret::Secret;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 

@@ -4,10 +4,10 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use strongroom_dialog::{Answer, Outcome, Question, Questions, Topic};
-use strongroom_domain::latest::MayChange;
-use strongroom_domain::order::Order as _;
-use strongroom_domain::values::tally::DAY_MS;
 use strongroom_util::mutex::lock;
+use strongroom_values::order::Order as _;
+use strongroom_values::requirements::MayChange;
+use strongroom_values::tally::DAY_MS;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 

@@ -3,14 +3,14 @@
 use std::fs;
 
 use strongroom_domain::latest::AgentReport;
-use strongroom_domain::machines::reported::facts::{TEXT_MAX_BYTES, USERS_MAX};
-use strongroom_domain::machines::reported::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, TpmState, VolumeKind,
-};
 use strongroom_domain::machines::reported::{
     ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,
 };
-use strongroom_domain::values::ids::{LOCAL_DOMAIN, UserName};
+use strongroom_values::ids::{LOCAL_DOMAIN, UserName};
+use strongroom_values::limits::{TEXT_MAX_BYTES, USERS_MAX};
+use strongroom_values::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, TpmState, VolumeKind,
+};
 
 use super::disks::UsedVolume;
 use super::header::{LuksHeader, sha256, volume_on};

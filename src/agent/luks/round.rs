@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use strongroom_config::AgentSettings;
-use strongroom_domain::latest::{MayChange, Requirements};
-use strongroom_domain::machines::reported::words::VolumeKind;
-use strongroom_domain::values::ids::UserName;
 use strongroom_util::shell;
+use strongroom_values::ids::UserName;
+use strongroom_values::requirements::{MayChange, Requirements};
+use strongroom_values::words::VolumeKind;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
@@ -132,12 +132,13 @@ impl<'a> AgentRound<'a> {
     /// Copies the cluster's requirements into the state. If the call fails, the stored ones still apply.
     pub async fn learn_requirements(&self, state: &mut AgentState) {
         let ask = async || Box::pin(self.uplink.requirements()).await;
-        if let Ok(Requirements { released, may_change }) = self.requirements.get_or_init(ask).await.clone() {
-            (state.organisation, state.help_contact) = (released.organisation, released.help_contact);
+        if let Ok(Requirements { organisation, help_contact, is_exempt, may_change, .. }) =
+            self.requirements.get_or_init(ask).await.clone()
+        {
+            (state.organisation, state.help_contact) = (organisation, help_contact);
             // An exemption applies only if `may_change` is set. Without it, released scripts must still be able to encrypt
             // an exempt machine.
-            (state.may_change, state.luks.is_exempt) =
-                (may_change, released.is_exempt && may_change.is_some());
+            (state.may_change, state.luks.is_exempt) = (may_change, is_exempt && may_change.is_some());
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_dialog::{Answer, Outcome, Topic, Typed};
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::secret::Secret;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use strongroom_dialog::Topic;
-use strongroom_domain::values::ids::KeyId;
+use strongroom_values::ids::KeyId;
 use uuid::Uuid;
 
 use crate::Recovery;
@@ -118,7 +118,7 @@ impl AgentKey {
 mod tests {
     use std::path::Path;
 
-    use strongroom_domain::values::ids::Timestamp;
+    use strongroom_values::ids::Timestamp;
 
     use super::*;
 

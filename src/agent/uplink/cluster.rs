@@ -1,14 +1,15 @@
 //! What a round asks of the cluster. It is a trait, so that thousands of rounds can be tested in a second.
 
 use strongroom_client::{ClientError, Deposit, ENDPOINTS_MAX};
-use strongroom_domain::keys::KeyState;
-use strongroom_domain::latest::{AgentReport, Requirements};
+use strongroom_domain::latest::AgentReport;
 use strongroom_domain::machines::reported::ComplianceDocument;
-use strongroom_domain::values::ids::{KeyId, MachineId, Timestamp, VolumeId};
 use strongroom_protocol::proto::RotationKey;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::tls::TlsPaths;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{KeyId, MachineId, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::requirements::Requirements;
 
 use super::{KeyStanding, LastReport, Uplink, check_receipt};
 use crate::AgentError;
@@ -90,13 +91,13 @@ impl Cluster for Uplink<'_> {
         let requirements = match self.quiet.answers.get() {
             Some(answers) => answers.requirements.clone(),
             None => {
-                // Send the stored limit, so that a lagging or older node cannot lift it.
+                // Send the stored limit, so that a lagging node cannot lift it.
                 let known = AgentState::read(self.agent.settings.state_dir())?.may_change;
                 let answer = route.call(|client| client.agent_requirements(&machine, known)).await;
                 answer.map_err(|error| self.failed(error))?
             }
         };
-        self.quiet.requirements.get_or_init(|| requirements.released.clone());
+        self.quiet.requirements.get_or_init(|| requirements.clone());
         Ok(requirements)
     }
 
@@ -144,9 +145,9 @@ impl Cluster for Uplink<'_> {
             return Ok(());
         }
         let (route, _) = self.connection_for_write().await?;
-        let (whole, report) = (document.to_json(), document.report.to_json());
-        let answer = match route.call(|client| client.put_agent_report(&whole, Some(agent_report))).await {
-            // A node before 0.2.0 rejects the added fields. Whatever a node rejects, send the plain report instead of none.
+        let (whole, own, report) = (document.to_json(), agent_report.to_json(), document.report.to_json());
+        let answer = match route.call(|client| client.put_agent_report(&whole, &own)).await {
+            // Whatever a node rejects, send the plain report instead of none.
             Err(ClientError::Invalid { .. }) => {
                 route.call(|client| client.put_compliance(&report)).await.map(|_| String::new())
             }

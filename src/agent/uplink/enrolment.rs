@@ -7,11 +7,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use strongroom_client::ClientError;
-#[cfg(windows)]
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::tls::{DeviceKey, EnrolmentKey, Tls, TlsPaths};
+#[cfg(windows)]
+use strongroom_values::ids::MachineId;
+use strongroom_values::text::Utf8;
 use zeroize::Zeroizing;
 
 use super::{Uplink, credentials};

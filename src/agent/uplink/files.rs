@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::tls::{HeldKey, Tls, TlsPaths};
+use strongroom_values::ids::MachineId;
 
 use super::{ENROLMENT_KEY_FILE, Proof};
 use crate::AgentError;

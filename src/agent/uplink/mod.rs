@@ -12,14 +12,14 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
 use strongroom_client::{Client, ClientError, Deposit};
-use strongroom_domain::keys::KeyState;
-use strongroom_domain::values::ids::{KeyId, MachineId, Role, UserName, VolumeId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::Directory;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::tls::{Tls, TlsPaths};
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{KeyId, MachineId, Role, UserName, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::SecretKind;
 use tokio::sync::OnceCell;
 
 pub use self::cluster::{Cluster, KnownKey};
@@ -185,7 +185,7 @@ impl<'a> Uplink<'a> {
                 self.directory.get_or_init(|| None);
                 return Err(error);
             }
-            // Older nodes lack this call, and an expired certificate must be renewed first.
+            // An expired certificate must be renewed first.
             answer => answer.unwrap_or_default(),
         };
         self.directory.get_or_init(|| Some(directory));
@@ -261,12 +261,9 @@ fn check_receipt(receipt: &Receipt, deposit: &Deposit, tls: &Tls) -> Result<(), 
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::command::Escrowed;
-    use strongroom_domain::state::LogPosition;
-    use strongroom_domain::values::ids::{ClusterId, Timestamp};
-    use strongroom_domain::values::sealed::Fingerprint;
-    use strongroom_protocol::clock::unix_now;
+    use strongroom_protocol::signed::receipt::EscrowStatement;
     use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+    use strongroom_protocol::tls::testing::escrow_statement;
     use uuid::Uuid;
 
     use super::*;
@@ -305,17 +302,13 @@ mod tests {
             (&device, 1, "data", false),
         ];
         for (signer, key, volume, counts) in cases {
-            let escrowed = Escrowed {
+            let statement = EscrowStatement {
                 key_id: KeyId(Uuid::from_u128(key)),
                 machine: deposit.machine.clone(),
                 volume: volume.parse().unwrap(),
-                fingerprint: Fingerprint([0; 32]),
-                at: Timestamp(unix_now() * 1_000),
-                position: LogPosition { term: 1, index: 1 },
-                already_escrowed: false,
-                keys_left: None,
+                ..escrow_statement(signer)
             };
-            let receipt = Receipt::sign(&escrowed, ClusterId(Uuid::nil()), signer).unwrap();
+            let receipt = Receipt::new(statement, signer).unwrap();
             assert_eq!(
                 check_receipt(&receipt, &deposit, &device).is_ok(),
                 counts,

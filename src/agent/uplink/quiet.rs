@@ -10,20 +10,20 @@ use std::sync::{Mutex, OnceLock};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use strongroom_client::{ClientError, QuietAnswers, QuietRound};
-use strongroom_domain::compliance::Requirements;
 use strongroom_domain::latest::AgentReport;
 use strongroom_domain::machines::reported::ComplianceDocument;
-use strongroom_domain::values::ids::{KeyId, MachineId};
 use strongroom_protocol::proto::{Directory, RotationKey};
 use strongroom_protocol::tls::Tls;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{KeyId, MachineId};
+use strongroom_values::requirements::Requirements;
 
 use super::{ENROLMENT_KEY_FILE, Uplink};
 use crate::AgentErrorKind::Away;
 use crate::route::Route;
 use crate::{AgentError, AgentState};
 
-/// What the state file keeps of the last report, if its node knows quiet rounds.
+/// What the state file keeps of the last report.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct LastReport {
     cluster: String,
@@ -58,7 +58,7 @@ impl Quiet {
             cluster: last.cluster.clone(),
             machine: last.machine.clone(),
             document: document.to_json(),
-            own: own.clone(),
+            own: own.to_json(),
             may_change: state.may_change,
             receipts: present.filter_map(|volume| volume.key.as_ref()?.receipt.clone()).collect(),
         };
@@ -80,7 +80,7 @@ impl Quiet {
         is_current.then(|| round.cluster.clone())
     }
 
-    /// Notes that `cluster` has this report. A node before 0.3.0 names no cluster.
+    /// Notes that `cluster` has this report. It is empty if only the plain report was accepted.
     pub fn note_report(&self, cluster: String, document: &ComplianceDocument, own: &AgentReport) {
         let requirements = self.requirements.get().filter(|_| !cluster.is_empty()).cloned();
         *lock(&self.last) = requirements.map(|requirements| LastReport {

@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
-use strongroom_domain::machines::reported::words::{MachineType, VolumeKind};
-use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::tls::{CertificateFacts, computer_of};
+use strongroom_values::ids::{MachineId, UserName};
+use strongroom_values::words::{MachineType, VolumeKind};
 
 /// The `BusType` of a mounted VHD.
 pub const BUS_OF_FILES: u32 = 15;

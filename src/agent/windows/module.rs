@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use data_encoding::BASE64;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::proto::DeviceCertificate;
+use strongroom_values::text::Utf8;
 
 use super::remove_file;
 use crate::error::AgentErrorKind::Failed;

@@ -9,22 +9,22 @@ use serde_json::json;
 use strongroom_agent::{Agent, AgentErrorKind, AgentState, Asking, RoundOutcome, UsersKey};
 use strongroom_config::{AGENT_CONFIG_FILE, AgentSettings};
 use strongroom_dialog::{Outcome, SOCKET};
-use strongroom_domain::values::ids::Invalid;
-use strongroom_domain::values::secret::Secret;
 use strongroom_node::telemetry;
 use strongroom_util::error::chain;
+use strongroom_values::ids::Invalid;
+use strongroom_values::secret::Secret;
 use tracing::level_filters::LevelFilter;
 
 use super::{finish, status};
-use crate::cli::global::Endpoints;
-use crate::cli::output::{OutputFormat, shown_path, wrapped};
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::global::Endpoints;
+use crate::output::{OutputFormat, shown_path, wrapped};
+use crate::{Exit, Failure, Global, Printer};
 
 /// The longest key file that `cryptsetup` reads.
 const KEY_FILE_MAX_BYTES: usize = 8 * 1024 * 1024;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct AgentCommand {
+pub(crate) struct AgentCommand {
     /// The agent's configuration file. The default is /etc/strongroom/agent.toml, if that file exists.
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -106,7 +106,7 @@ struct UnlockArgs {
 }
 
 impl AgentCommand {
-    pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+    pub(crate) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let agent = self.agent(global);
         // A user may not be allowed to read the configuration.
         let socket = agent.as_ref().map_or_else(|_| SOCKET.into(), Agent::socket);
@@ -292,12 +292,9 @@ fn users_key(file: Option<PathBuf>, wants_passphrase: bool) -> Result<Option<Use
 
 /// The error does not repeat the path: it may be a passphrase that was typed in its place.
 fn read_key(field: &str, path: &Path) -> Result<Secret, Invalid> {
-    let file = if path == Path::new("-") {
-        crate::cli::input::stdin_unbuffered()
-    } else {
-        std::fs::File::open(path)
-    };
-    let mut bytes = zeroize::Zeroizing::new(Vec::with_capacity(crate::cli::input::INPUT_MAX_BYTES));
+    let file =
+        if path == Path::new("-") { crate::input::stdin_unbuffered() } else { std::fs::File::open(path) };
+    let mut bytes = zeroize::Zeroizing::new(Vec::with_capacity(crate::input::INPUT_MAX_BYTES));
     match file.and_then(|file| file.take(KEY_FILE_MAX_BYTES as u64 + 1).read_to_end(&mut bytes)) {
         Ok(1..=KEY_FILE_MAX_BYTES) => Ok(Secret::new(std::mem::take(&mut *bytes))),
         Ok(_) => Err(Invalid::new(

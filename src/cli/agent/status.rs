@@ -3,12 +3,12 @@
 use serde::Serialize;
 use serde_json::json;
 use strongroom_agent::{AgentErrorKind, AgentState, ManagedVolume, OtherKey};
-use strongroom_domain::latest::MayChange;
-use strongroom_domain::machines::reported::words::{Conversion, Protection};
-use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::requirements::MayChange;
+use strongroom_values::words::{Conversion, Protection};
 
-use crate::cli::output::{self, facts, wrapped};
-use crate::cli::{Failure, Printer};
+use crate::output::{facts, wrapped};
+use crate::{Failure, Printer, output};
 
 const START_SERVICE: &str = if cfg!(windows) {
     "wait for the service's first check-in, or run `strongroom agent run --once`"
@@ -218,7 +218,7 @@ fn allowed(state: &AgentState) -> Option<&'static str> {
 pub(super) fn print_volumes(volumes: &[ManagedVolume], printer: Printer) -> Result<(), Failure> {
     let volumes: Vec<_> = volumes.iter().map(summary).collect();
     let block = |VolumeSummary { device, volume, state, key_id, note, .. }: &VolumeSummary<'_>| {
-        let key = crate::cli::output::cell(*key_id);
+        let key = crate::output::cell(*key_id);
         let mut pairs = vec![
             ("device", device.clone()),
             ("volume", volume.to_string()),

@@ -9,18 +9,18 @@ use serde_json::json;
 use strongroom_agent::bitlocker::{self, Order};
 use strongroom_agent::windows::{self, Computer, Installation};
 use strongroom_agent::{AgentErrorKind, RoundOutcome};
-use strongroom_domain::values::ids::MachineId;
+use strongroom_values::ids::MachineId;
 
 use super::{finish, status};
-use crate::cli::output::{OutputFormat, line, wrapped};
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::output::{OutputFormat, line, wrapped};
+use crate::{Exit, Failure, Global, Printer};
 
 /// Windows starts the dialog only at a sign-in.
 const SIGNED_IN_USER: &str = "a user who is already signed in sees the agent's prompts after the next \
     sign-in, or after running `strongroom agent dialog`";
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct AgentCommand {
+pub(crate) struct AgentCommand {
     #[command(subcommand)]
     action: AgentAction,
 }
@@ -77,7 +77,7 @@ enum AgentAction {
 }
 
 impl AgentCommand {
-    pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+    pub(crate) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let installation = Installation {
             endpoints: global.given_endpoints(),
             zone: global.zone.clone(),

@@ -11,10 +11,9 @@ use serde_json::{Value, json};
 use strongroom_client::{Client, ClientError};
 use strongroom_protocol::proto::json::JournalReport;
 use strongroom_protocol::proto::{
-    Approval, GuardedRequest, ListApprovalsResponse, ListRequestsResponse, RequestedMachine,
+    Approval, Consistency, DecideApprovalResponse, GuardedRequest, ListApprovalsResponse,
+    ListRequestsResponse, RequestedMachine,
 };
-use strongroom_protocol::proto::{Consistency, DecideApprovalResponse};
-use tonic::Code;
 use uuid::Uuid;
 
 use super::args::ConsistencyArgs;
@@ -177,8 +176,6 @@ impl Queue {
         let reveals = client.approvals(consistency).await?;
         let others = match client.requests(consistency).await {
             Ok(others) => Some(others),
-            // A node of an older release has no other requests.
-            Err(ClientError::Failed(answer)) if answer.status.code() == Code::Unimplemented => None,
             Err(error) => {
                 printer.note(&format!(
                     "warning: only key requests are listed, because the other approval requests could not \

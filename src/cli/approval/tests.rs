@@ -1,5 +1,4 @@
-use strongroom_protocol::proto::Freshness;
-use strongroom_protocol::proto::TwoPersonControl;
+use strongroom_protocol::proto::{Freshness, TwoPersonControl};
 
 use super::text::decided_where;
 use super::*;
@@ -97,8 +96,8 @@ fn the_list_shows_the_first_machines_and_how_to_see_all() {
 
 #[test]
 fn the_json_of_the_list_has_the_reveals_with_or_without_the_rest() {
-    let older = queue(Vec::new(), None).json();
-    assert_eq!(older, json!({ "approvals": [], "freshness": null, "requests": null, "control": null }));
+    let partial = queue(Vec::new(), None).json();
+    assert_eq!(partial, json!({ "approvals": [], "freshness": null, "requests": null, "control": null }));
     let whole = queue(Vec::new(), Some(vec![import()])).json();
     assert_eq!(whole["approvals"], json!([]));
     assert_eq!(whole["requests"][0]["id"], ID);

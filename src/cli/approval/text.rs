@@ -1,12 +1,13 @@
 //! Requests and decisions in words.
 
-use strongroom_protocol::proto::DecideApprovalResponse;
-use strongroom_protocol::proto::{Approval, GuardedRequest, RequestedMachine, TwoPersonControl};
+use strongroom_protocol::proto::{
+    Approval, DecideApprovalResponse, GuardedRequest, RequestedMachine, TwoPersonControl,
+};
 use uuid::Uuid;
 
 use super::Queue;
-use crate::cli::output::{freshness, minute, table, who, wrapped};
-use crate::cli::reveal_caution::LOST_WARNING;
+use crate::output::{freshness, minute, table, who, wrapped};
+use crate::reveal_caution::LOST_WARNING;
 
 /// Width of the labels of a block, with the space after them.
 const LABEL_WIDTH: usize = 11;

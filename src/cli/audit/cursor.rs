@@ -5,13 +5,13 @@ use std::{fs, io};
 
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit::ChainHead;
-use strongroom_domain::values::ids::ClusterId;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::ClusterId;
 
 use super::file::unreadable;
-use crate::cli::output::shown_path;
-use crate::cli::whole_file::{IfExists, WholeFile};
-use crate::cli::{Exit, Failure};
+use crate::output::shown_path;
+use crate::whole_file::{IfExists, WholeFile};
+use crate::{Exit, Failure};
 
 /// The last record that was exported.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

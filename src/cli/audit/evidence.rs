@@ -6,24 +6,24 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::{Value, json};
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::EvidenceRequest;
 use strongroom_protocol::signed::StatementError;
 use strongroom_protocol::signed::evidence::{EVIDENCE_MAX_BYTES, EvidenceFile};
 use strongroom_protocol::tls::{TlsError, TrustAnchors};
 use strongroom_util::error::chain;
+use strongroom_values::ids::Timestamp;
 
 use super::file::unreadable;
-use crate::cli::args::time;
-use crate::cli::output::{facts, minute_of, who};
-use crate::cli::whole_file::{IfExists, WholeFile};
-use crate::cli::{Failure, Global, Printer};
+use crate::args::time;
+use crate::output::{facts, minute_of, who};
+use crate::whole_file::{IfExists, WholeFile};
+use crate::{Failure, Global, Printer};
 
 /// Bytes by which a file is known as evidence.
 const BEGINNING_BYTES: u64 = 64;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct EvidenceCommand {
+pub(crate) struct EvidenceCommand {
     /// The start of the period, such as 2030-01-31 (UTC) or 2030-01-31T12:00:00Z. The default is 90 days
     /// before its end.
     #[arg(long, value_name = "TIME", value_parser = time)]

@@ -11,17 +11,17 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::json;
 use strongroom_client::{AuditTrail, Client, ClientError};
-use strongroom_domain::audit::ChainHead;
-use strongroom_domain::audit::check::{Checker, Expectation, Fault};
-use strongroom_domain::audit::line::link;
 use strongroom_protocol::proto;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
+use strongroom_trail::ChainHead;
+use strongroom_trail::check::{Checker, Expectation, Fault};
+use strongroom_trail::line::link;
 
 use super::cursor::Cursor;
 use super::file::{ExportedSoFar, exported_so_far, unreadable};
 use super::{RECORDS_TEMPLATE, believed, last_expired, unreadable_checkpoint};
-use crate::cli::args::ReadArgs;
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::args::ReadArgs;
+use crate::{Exit, Failure, Global, Printer};
 
 /// With `--follow`: the pause between two requests for new records.
 const FOLLOW_EVERY: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const FOLLOW_EVERY: Duration = Duration::from_secs(2);
 const RELOAD_EVERY: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ExportCommand {
+pub(crate) struct ExportCommand {
     /// Print only the records after this sequence number.
     #[arg(long, value_name = "SEQ", default_value_t = 0, conflicts_with = "append")]
     after: u64,

@@ -4,15 +4,14 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::audit::ChainHead;
-use strongroom_domain::audit::expiry::last_expired_in;
-use strongroom_domain::audit::line::{LINE_MAX_BYTES, RECORD_TYPE, link};
-use strongroom_domain::values::ids::ClusterId;
 use strongroom_protocol::signed::checkpoint::{CHECKPOINT_TYPE, Checkpoint};
+use strongroom_trail::ChainHead;
+use strongroom_trail::line::{LINE_MAX_BYTES, RECORD_TYPE, last_expired_in, link};
+use strongroom_values::ids::ClusterId;
 
-use crate::cli::lines::FileLines;
-use crate::cli::output::shown_path;
-use crate::cli::{Exit, Failure};
+use crate::lines::FileLines;
+use crate::output::shown_path;
+use crate::{Exit, Failure};
 
 /// Opens an export to read its lines.
 pub(super) fn open(path: &Path) -> Result<FileLines<File>, Failure> {

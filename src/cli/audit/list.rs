@@ -7,13 +7,12 @@ use serde::Serialize;
 use serde_json::Value;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
 use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
-use strongroom_protocol::proto;
-use strongroom_protocol::wording;
+use strongroom_protocol::{proto, wording};
+use strongroom_values::ids::{Invalid, MachineId, Timestamp};
 
-use crate::cli::args::{ReadArgs, time};
-use crate::cli::output::{freshness, table};
-use crate::cli::{Failure, Global, Printer};
+use crate::args::{ReadArgs, time};
+use crate::output::{freshness, table};
+use crate::{Failure, Global, Printer};
 
 /// Most records of one response.
 const LIMIT_MAX: i64 = 1_000;
@@ -28,7 +27,7 @@ const PLACE: &str = "place";
 const MACHINES_SHOWN_MAX: usize = 5;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ListCommand {
+pub(crate) struct ListCommand {
     /// Only records from this time on, such as 2030-01-31 (UTC) or 2030-01-31T12:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<Timestamp>,

@@ -8,14 +8,14 @@ mod list;
 mod verify;
 
 use clap::Subcommand;
-use strongroom_domain::audit::ChainHead;
-use strongroom_domain::audit::check::SignedHead;
-use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::proto::AuditBegin;
 use strongroom_protocol::signed::StatementError;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_protocol::tls::{CertificateFault, TlsError, TrustAnchors};
+use strongroom_trail::ChainHead;
+use strongroom_trail::check::SignedHead;
 use strongroom_util::error::chain;
+use strongroom_values::ids::Invalid;
 
 use super::{Failure, Global, Printer};
 

@@ -6,16 +6,16 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 use strongroom_client::Client;
-use strongroom_domain::audit::ChainHead;
-use strongroom_domain::audit::check::{Checked, Checker, Expectation, Fault, SignedHead, Tampering};
 use strongroom_protocol::proto;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_protocol::tls::TrustAnchors;
+use strongroom_trail::ChainHead;
+use strongroom_trail::check::{Checked, Checker, Expectation, Fault, SignedHead, Tampering};
 
 use super::file::{expired_before, is_checkpoint, not_an_export, open, unreadable};
 use super::{RECORDS_TEMPLATE, believed, evidence, last_expired, unreadable_checkpoint};
-use crate::cli::output::table;
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::output::table;
+use crate::{Exit, Failure, Global, Printer};
 
 /// Most files of one export.
 const FILES_MAX: usize = 1_024;
@@ -23,7 +23,7 @@ const FILES_MAX: usize = 1_024;
 const CHECKPOINTS_MAX: usize = 100_000;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct VerifyCommand {
+pub(crate) struct VerifyCommand {
     /// The exported files in the order of their records, or one report from `audit evidence`. If you give no
     /// file, the cluster's audit trail is verified.
     #[arg(value_name = "FILE", num_args = 0..=FILES_MAX)]

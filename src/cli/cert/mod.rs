@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use report::{CertReport, CertificateLine};
-use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, Role};
 use strongroom_protocol::tls::ca::{
     Authority, CA_CERTIFICATE_FILE, FileNames, IssueRequest, Issued, Selector, Validity,
 };
 use strongroom_protocol::tls::{CertificateFacts, TlsError, certificates_in, change_bundle};
+use strongroom_values::ids::{ClusterName, Identity, Invalid, Role};
 
 use super::{Failure, Printer};
 

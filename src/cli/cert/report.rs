@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::Serialize;
-use strongroom_domain::values::ids::Identity;
 use strongroom_protocol::clock::{calendar, unix_now};
 use strongroom_protocol::tls::CertificateFacts;
 use strongroom_protocol::tls::ca::index::IndexRecord;
+use strongroom_values::ids::Identity;
 
-use crate::cli::output::table;
+use crate::output::table;
 
 const DAY_SECONDS: u64 = 24 * 3600;
 

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::tls::ca::{CA_CERTIFICATE_FILE, FileNames};
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, certificates_in};
 use strongroom_util::error::chain;
+use strongroom_values::ids::Invalid;
 
 use super::report::{CertReport, CertificateLine};
 

@@ -201,7 +201,7 @@ fn a_ca_is_changed_in_steps_that_cannot_be_taken_out_of_order() {
     };
     let renew = "renew --dir {}/ca-2 {}/n1/node.crt";
     let exit = refused(renew, "n1/ca.crt --add");
-    assert_eq!(exit, crate::cli::Exit::Conflict);
+    assert_eq!(exit, crate::Exit::Conflict);
     refused("trust --bundle {}/n1/ca.crt --add {}/other/ca.crt", "cluster other");
     refused("trust --bundle {}/n1/ca.crt --add {}/n1/node.crt", "is not a CA certificate");
     refused("trust --bundle {}/n1/ca.crt --remove {}/ca/ca.crt", "The last CA of a trust bundle");
@@ -216,7 +216,7 @@ fn a_ca_is_changed_in_steps_that_cannot_be_taken_out_of_order() {
     }
     assert!(node.reload().unwrap());
     let exit = refused("trust --bundle {}/n1/ca.crt --remove {}/ca/ca.crt", "node.crt was issued by the CA");
-    assert_eq!(exit, crate::cli::Exit::Conflict);
+    assert_eq!(exit, crate::Exit::Conflict);
 
     let report = json(&run(dir.path(), renew).unwrap());
     assert_eq!(report["certificate"]["identity"], "spiffe://acme/node/1");

@@ -3,17 +3,17 @@
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::{Client, ExemptionDecision};
-use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto;
 use strongroom_util::shell;
+use strongroom_values::ids::{MachineId, Timestamp};
 use uuid::Uuid;
 
-use crate::cli::args::{ConsistencyArgs, time};
-use crate::cli::output::{facts, freshness, minute, minute_of, who};
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::args::{ConsistencyArgs, time};
+use crate::output::{facts, freshness, minute, minute_of, who};
+use crate::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum ExemptCommand {
+pub(crate) enum ExemptCommand {
     /// Approve a requested exemption.
     #[command(visible_alias = "approve")]
     Grant {
@@ -70,7 +70,7 @@ pub(in crate::cli) enum ExemptCommand {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ExemptionArgs {
+pub(crate) struct ExemptionArgs {
     /// The computer.
     #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
     machine: MachineId,

@@ -8,8 +8,8 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::machines::reported::facts::SCHEMA;
-use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto;
+use strongroom_values::ids::{MachineId, Timestamp};
 
 use super::args::{ReadArgs, time};
 use super::output::{facts, freshness, line, minute, wrapped};

@@ -5,18 +5,19 @@ use serde_json::json;
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::compliance::groups::GroupSettings;
 use strongroom_domain::compliance::policy::POLICY_MAX_BYTES;
-use strongroom_domain::latest::{self, MayChange};
-use strongroom_domain::machines::reported::words::{Cipher, VolumeKind};
+use strongroom_domain::latest;
 use strongroom_protocol::proto;
 use strongroom_protocol::proto::json::known;
+use strongroom_values::requirements::MayChange;
+use strongroom_values::words::{Cipher, VolumeKind};
 
-use crate::cli::args::ConsistencyArgs;
-use crate::cli::output::{facts, freshness, minute, who};
-use crate::cli::policy::{SetArgs, not_set, note_changes, print_set, print_valid, unknown_policy};
-use crate::cli::{Failure, Global, Printer};
+use crate::args::ConsistencyArgs;
+use crate::output::{facts, freshness, minute, who};
+use crate::policy::{SetArgs, not_set, note_changes, print_set, print_valid, unknown_policy};
+use crate::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum CompliancePolicyCommand {
+pub(crate) enum CompliancePolicyCommand {
     /// Replace the compliance policy with the one in a file, and evaluate every computer against it.
     ///
     /// Settings that are missing from the file are reset to their defaults. The exception is `may_change`: to
@@ -45,7 +46,7 @@ impl CompliancePolicyCommand {
                 let client = global.client()?;
                 let old = client.compliance_policy(set.consistency()).await?;
                 let replaces = set.replaces.unwrap_or(old.version);
-                // Older nodes refuse even the defaults of newer settings, but a `null` for `may_change` must arrive.
+                // The compact form leaves out a `null` for `may_change`, which must arrive.
                 let text = if latest::CompliancePolicy::names(&text, "may_change") {
                     text
                 } else {

@@ -11,15 +11,15 @@ use serde_json::json;
 use strongroom_client::Client;
 use strongroom_domain::machines::reported::ComplianceDocument;
 use strongroom_domain::machines::reported::facts::DOCUMENT_MAX_BYTES;
-use strongroom_domain::values::ids::{Invalid, Timestamp};
-use strongroom_domain::values::text::Utf8;
+use strongroom_import::ObjectReader;
 use strongroom_protocol::proto;
+use strongroom_values::ids::{Invalid, Timestamp};
+use strongroom_values::text::Utf8;
 
-use crate::cli::import::waiting;
-use crate::cli::lines::FileLines;
-use crate::cli::output::{counted, facts, minute, shown_path};
-use crate::cli::{Exit, Failure, Global, Printer};
-use crate::import::ObjectReader;
+use crate::import::waiting;
+use crate::lines::FileLines;
+use crate::output::{counted, facts, minute, shown_path};
+use crate::{Exit, Failure, Global, Printer};
 
 /// Most documents of one stream, and about how many bytes. If the stream breaks, those without an answer are
 /// uploaded again.
@@ -30,7 +30,7 @@ const ROUND_BYTES: usize = 16 * 1024 * 1024;
 const REFUSALS_PRINTED_MAX: u64 = 100;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct PutCommand {
+pub(crate) struct PutCommand {
     /// The report, as JSON in the format of `compliance schema`. Use - for standard input.
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -284,7 +284,7 @@ impl<R: Read> Reports<R> {
         match self {
             Self::Lines(lines) => Ok(lines.next()?.map(|line| (lines.number, line.text))),
             Self::List(objects) => {
-                let place = objects.next().map_err(io::Error::other)?;
+                let place = objects.next_object().map_err(io::Error::other)?;
                 Ok(place.map(|place| {
                     let mut text = objects.bytes.to_vec();
                     if place.is_cut {

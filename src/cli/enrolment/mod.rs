@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::{
     CreateEnrolmentKeyRequest, EnrolledDevice, EnrolmentKeyFacts, RevokeEnrolmentRequest,
 };
 use strongroom_protocol::tls::{DeviceKey, EnrolmentKey};
+use strongroom_values::ids::MachineId;
 use uuid::Uuid;
 
 use super::output::{facts, minute, table, who};

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, EndpointAddress, Preference};
-use strongroom_domain::order::Order as _;
 use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
+use strongroom_values::order::Order as _;
 
-use crate::cli::output::{facts, minute, wrapped};
-use crate::cli::{Failure, Global, Printer};
+use crate::output::{facts, minute, wrapped};
+use crate::{Failure, Global, Printer};
 
 pub(super) async fn list(client: &Client, global: &Global, printer: Printer) -> Result<(), Failure> {
     let members = client.status().await?.nodes;

@@ -8,7 +8,7 @@ mod tests;
 
 use clap::{Arg, Command};
 use strongroom_domain::policy::{Operation, allows};
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::Role;
 
 use self::examples::{AGENT_EXAMPLES, EXAMPLES};
 use super::global;

@@ -6,8 +6,8 @@ use std::path::Path;
 use clap::{Arg, Command};
 
 use super::{Guide, groups, is_common, visible};
-use crate::cli::output::wrapped;
-use crate::cli::{command, exit_codes};
+use crate::output::wrapped;
+use crate::{command, exit_codes};
 
 const INTRODUCTION: &str = "\
 # Commands
@@ -21,13 +21,13 @@ In an example, a word in capitals stands for an ID or a token. The option that p
 
 #[test]
 fn the_reference_of_commands_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/commands.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md");
     let page = page();
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         fs::write(&path, &page).unwrap();
     }
     let is_current = fs::read_to_string(&path).is_ok_and(|stored| stored == page);
-    assert!(is_current, "run `UPDATE_GOLDENFILES=1 cargo test -p strongroom --lib reference_of_commands`");
+    assert!(is_current, "run `UPDATE_GOLDENFILES=1 cargo test --lib reference_of_commands`");
 }
 
 fn page() -> String {

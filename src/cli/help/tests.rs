@@ -1,5 +1,5 @@
 use super::*;
-use crate::cli::command;
+use crate::command;
 
 /// Help must fit a terminal of this width: clap wraps the list of commands not at all, and examples badly.
 const COLUMNS_MAX: usize = 80;

@@ -8,15 +8,15 @@ use clap::{Args, Subcommand};
 use hdrhistogram::Histogram;
 use serde::Serialize;
 use strongroom_client::{Client, Deposit, Preference};
-use strongroom_domain::values::ids::KeyId;
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::FindRequest;
+use strongroom_values::ids::KeyId;
+use strongroom_values::secrets::SecretKind;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::sample;
-use crate::cli::output::facts;
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::output::facts;
+use crate::{Exit, Failure, Global, Printer};
 
 /// Most clients of one run.
 const CLIENTS_MAX: i64 = 4_096;
@@ -30,7 +30,7 @@ const LATENCY_DIGITS: u8 = 3;
 const LATENCY_MAX_MICROSECONDS: u64 = 3_600_000_000;
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum BenchCommand {
+pub(crate) enum BenchCommand {
     /// Measure how fast keys are escrowed. The test keys and computers remain in the cluster.
     Escrow(LoadArgs),
     /// Measure lookups. Each client asks the node that it is connected to.
@@ -41,7 +41,7 @@ pub(in crate::cli) enum BenchCommand {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct LoadArgs {
+pub(crate) struct LoadArgs {
     /// Number of concurrent clients, spread over the endpoints.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=CLIENTS_MAX))]
     clients: u32,
@@ -51,7 +51,7 @@ pub(in crate::cli) struct LoadArgs {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct KeysArgs {
+pub(crate) struct KeysArgs {
     #[command(flatten)]
     load: LoadArgs,
     /// A key to request; several are requested in turn.

@@ -3,18 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use strongroom_domain::values::ids::ClusterName;
 use strongroom_local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster, NODES_MAX};
 use strongroom_node::service::sessions::LINK_LIFETIME_MS;
 use strongroom_util::shell;
+use strongroom_values::ids::ClusterName;
 use tokio_util::sync::CancellationToken;
 
 use super::server::stop_signals;
-use crate::cli::output::{cell, line, table, wrapped};
-use crate::cli::{Failure, Printer};
+use crate::output::{cell, line, table, wrapped};
+use crate::{Failure, Printer};
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct DevCommand {
+pub(crate) struct DevCommand {
     /// The directory for the cluster. If it already contains a cluster, that cluster is started again.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,

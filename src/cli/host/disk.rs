@@ -2,7 +2,7 @@
 
 use strongroom_node::server::offline::OfflineDisk;
 
-use crate::cli::{Failure, Printer};
+use crate::{Failure, Printer};
 
 /// The advice if a disk may have keys that did not come out.
 pub(super) const KEEP_DISK: &str = "keep this disk, and try the disk of another node";

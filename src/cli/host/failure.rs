@@ -9,9 +9,9 @@ use strongroom_node::server::identity::UNSEAL_ADVICE;
 use strongroom_store::StoreError;
 use strongroom_util::error::chain;
 
-use crate::cli::output::shown_path;
-use crate::cli::{Exit, Failure};
 use crate::install::InstallError;
+use crate::output::shown_path;
+use crate::{Exit, Failure};
 
 impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Self {

@@ -9,7 +9,7 @@ use strongroom_store::directory::{DataDir, holds_data};
 use strongroom_store::staging::give_to_owner;
 use strongroom_util::error::chain;
 
-use crate::cli::Printer;
+use crate::Printer;
 
 /// Gives the files in a data directory to its owner when it is dropped, so also after an error.
 pub(super) struct Handover {

@@ -12,7 +12,7 @@ use strongroom_config::ADMIN_PORT;
 
 use super::node_config::INSTALLED_CONFIG;
 use super::unseal::why_down;
-use crate::cli::{Exit, Failure, Printer};
+use crate::{Exit, Failure, Printer};
 
 /// Longest time of one request.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -22,7 +22,7 @@ const ANSWER_MAX_BYTES: u64 = 16 * 1024;
 const POLL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct HealthCommand {
+pub(crate) struct HealthCommand {
     /// The node's admin port.
     #[arg(long, value_name = "IP:PORT", default_value_t = SocketAddr::from(([127, 0, 0, 1], ADMIN_PORT)))]
     admin: SocketAddr,

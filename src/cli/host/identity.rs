@@ -5,16 +5,16 @@ use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
 use age::secrecy::SecretString;
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::text::Utf8;
 use strongroom_node::seal::{OfflineIdentity, SealError};
 use strongroom_util::error::chain;
 use strongroom_util::private_file::PermissionRule;
+use strongroom_values::secret::Secret;
+use strongroom_values::text::Utf8;
 
 use super::terminal::Terminal;
-use crate::cli::input::{read, stdin_unbuffered};
-use crate::cli::output::shown_path;
-use crate::cli::{Exit, Failure};
+use crate::input::{read, stdin_unbuffered};
+use crate::output::shown_path;
+use crate::{Exit, Failure};
 
 /// Reads the identity in the file at `path`. `-` stands for standard input, and asks for it if that is a terminal.
 pub(super) fn load_identity(path: &Path) -> Result<OfflineIdentity, Failure> {

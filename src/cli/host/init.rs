@@ -11,11 +11,11 @@ use strongroom_node::seal::{SealError, offline_identity};
 use strongroom_node::server::{self, ServerError};
 
 use super::node_config::NodeConfig;
-use crate::cli::{Exit, Failure, Printer};
+use crate::{Exit, Failure, Printer};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("offline").args(["offline_recipient", "offline_identity_out"]).required(true))]
-pub(in crate::cli) struct InitCommand {
+pub(crate) struct InitCommand {
     #[command(flatten)]
     node: NodeConfig,
     /// The public key (offline recipient) of your disaster recovery key. The cluster's keyring is also

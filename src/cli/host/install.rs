@@ -8,12 +8,12 @@ use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::tpm::{self, SEALED_IDENTITY, Sealing};
-use crate::cli::output::{Printer, table};
-use crate::cli::{Failure, manual};
 use crate::install::{InstallReport, InstallStep, Installer, ProgramFiles};
+use crate::output::{Printer, table};
+use crate::{Failure, manual};
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct InstallCommand {
+pub(crate) struct InstallCommand {
     /// Install into the tree at DIR, such as a mounted image.
     #[arg(long, default_value = "/", value_name = "DIR")]
     root: PathBuf,
@@ -23,7 +23,7 @@ pub(in crate::cli) struct InstallCommand {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct UninstallCommand {
+pub(crate) struct UninstallCommand {
     /// Remove from the tree at DIR, such as a mounted image.
     #[arg(long, default_value = "/", value_name = "DIR")]
     root: PathBuf,

@@ -20,6 +20,7 @@ mod person_check;
 mod restore;
 mod salvage;
 mod salvage_changes;
+mod salvage_messages;
 mod sample;
 mod server;
 mod service_user;

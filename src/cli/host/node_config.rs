@@ -8,35 +8,35 @@ use serde_json::json;
 use strongroom_client::Client;
 use strongroom_config::{Config, ConfigError, Loaded, Overrides};
 use strongroom_directory::Directory;
-use strongroom_domain::order::Order as _;
-use strongroom_domain::values::ids::Invalid;
 use strongroom_node::seal::SealError;
 use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
 use strongroom_node::server::{identity, load_tls};
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::tls::{Tls, TlsError, certificates_in};
 use strongroom_util::shell;
+use strongroom_values::ids::Invalid;
+use strongroom_values::order::Order as _;
 
 use super::handover::Handover;
 use super::service_user::{self, ServiceUser};
 use super::setup::has_systemd;
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::{Exit, Failure, Global, Printer};
 
 /// The configuration file of the installed service.
-pub(in crate::cli) const INSTALLED_CONFIG: &str = "/etc/strongroom/node.toml";
+pub(crate) const INSTALLED_CONFIG: &str = "/etc/strongroom/node.toml";
 
 /// The configuration of the installed node, if there is one and this process may act as that node.
-pub(in crate::cli) fn installed_node() -> Option<PathBuf> {
+pub(crate) fn installed_node() -> Option<PathBuf> {
     Some(PathBuf::from(INSTALLED_CONFIG)).filter(|path| rustix::process::geteuid().is_root() && path.exists())
 }
 
 /// A client of the node on this host, with the node's own credentials.
-pub(in crate::cli) fn node_client(config: PathBuf, global: &Global) -> Result<Client, Failure> {
+pub(crate) fn node_client(config: PathBuf, global: &Global) -> Result<Client, Failure> {
     client_of(&NodeConfig { config, set: Vec::new() }.load_unchecked()?, global)
 }
 
 /// The credentials of the node on this host.
-pub(in crate::cli) fn node_credentials(config: PathBuf) -> Result<Tls, Failure> {
+pub(crate) fn node_credentials(config: PathBuf) -> Result<Tls, Failure> {
     Ok(load_tls(&NodeConfig { config, set: Vec::new() }.load_unchecked()?)?)
 }
 

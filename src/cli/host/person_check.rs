@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use serde_json::json;
 use strongroom_directory::{AccountState, Directory, DirectoryError, Member};
-use strongroom_domain::values::ids::{ClusterName, Identity, Role};
-use strongroom_domain::values::typed::lower;
 use strongroom_protocol::clock::now;
+use strongroom_values::ids::{ClusterName, Identity, Role};
+use strongroom_values::typed::lower;
 
 use super::node_config::NodeConfig;
-use crate::cli::output::facts;
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::output::facts;
+use crate::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum HostPersonCommand {
+pub(crate) enum HostPersonCommand {
     Check(CheckCommand),
 }
 
 impl HostPersonCommand {
-    pub(in crate::cli) async fn run(self, _global: &Global, printer: Printer) -> Result<(), Failure> {
+    pub(crate) async fn run(self, _global: &Global, printer: Printer) -> Result<(), Failure> {
         let Self::Check(check) = self;
         Box::pin(check.run(printer)).await
     }
@@ -31,7 +31,7 @@ impl HostPersonCommand {
 /// neither the user's password nor a running node. The exit code is 3 if the account is unknown, and 4 if it
 /// cannot sign in.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct CheckCommand {
+pub(crate) struct CheckCommand {
     /// NAME, DOMAIN\NAME or NAME@DOMAIN, as the person would type it.
     name: String,
     #[command(flatten)]

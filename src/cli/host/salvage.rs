@@ -7,25 +7,27 @@ use clap::Args;
 use serde::Serialize;
 use strongroom_client::{Client, Salvaged};
 use strongroom_domain::cluster::ClusterRecord;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::prefix::KEY_ID_PREFIX_MIN_DIGITS;
-use strongroom_domain::keys::{KeyRecord, KeyState};
 use strongroom_domain::salvage::LostChange;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterId, ClusterName, KeyId, MachineId, VolumeId};
-use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_node::seal::{Keyring, OfflineIdentity};
 use strongroom_node::server::ServerError;
 use strongroom_node::server::offline::{LostKey, OfflineDisk};
 use strongroom_protocol::proto::{ChangeAnswer, ChangeOutcome};
 use strongroom_util::error::chain;
+use strongroom_values::ids::{ClusterId, ClusterName, KeyId, MachineId, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::Fingerprint;
 
 use super::disk::{KEEP_DISK, check_all_read, warn_of_unread};
 use super::identity::{load_identity, wrong_identity};
 use super::node_config::{INSTALLED_CONFIG, node_client};
 use super::salvage_changes::{self, LackingChange, Outcome};
-use crate::cli::find::key_table;
-use crate::cli::output::{counted, minute_of};
-use crate::cli::{Exit, Failure, Global, Printer};
+use super::salvage_messages::{offer_changes, with_secret, without_secret};
+use crate::find::key_table;
+use crate::output::{counted, minute_of};
+use crate::{Exit, Failure, Global, Printer};
 
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to restore them";
 const ONLY_KEYS: &str = "warning: until all nodes are upgraded, only keys are restored, not revocations. \
@@ -43,7 +45,7 @@ const SHOWN_MAX: usize = 1_000;
 /// deleted. The disk must not be in use by a node. It may be damaged, and the command does not change it. It
 /// is safe to run the command again, also after an interruption.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct SalvageCommand {
+pub(crate) struct SalvageCommand {
     /// The data directory of a stopped node or a copy of it, a backup, or a folder of backups.
     source: PathBuf,
     /// The file with a private key that can decrypt the source, such as the disaster recovery key. Use - to
@@ -201,7 +203,7 @@ impl DiskSearch {
         for page in copy.pages() {
             let page = page?;
             self.on_disk.extend(page.iter().map(|key| key.id));
-            let answers = self.client.lacks(proof, &page).await?;
+            let answers = self.client.salvage_keys(proof, page.iter().map(without_secret)).await?;
             let mut opened = Vec::new();
             for (key, answer) in page.into_iter().zip(answers) {
                 if answer == Salvaged::Known {
@@ -223,7 +225,7 @@ impl DiskSearch {
             if self.apply {
                 if level >= FeatureLevel::VERSION_0_3 {
                     let needs = copy.needs_of(&opened)?;
-                    let answers = self.client.salvage_changes(proof, &needs, true).await?;
+                    let answers = offer_changes(&self.client, proof, &needs, true).await?;
                     self.hold_back(&mut opened, needs.iter().zip(answers));
                 }
                 self.give_back(proof, &opened).await?;
@@ -250,7 +252,7 @@ impl DiskSearch {
     }
 
     async fn give_back(&mut self, mark: &[u8; 32], keys: &[LostKey]) -> Result<(), Failure> {
-        let answers = self.client.salvage(mark, keys).await?;
+        let answers = self.client.salvage_keys(mark, keys.iter().map(with_secret)).await?;
         for (lost, answer) in keys.iter().zip(answers) {
             self.note(&lost.found.key, Ok(answer));
         }

@@ -9,7 +9,8 @@ use strongroom_node::server::offline::OfflineDisk;
 use strongroom_protocol::proto::ChangeOutcome;
 use strongroom_protocol::wording;
 
-use crate::cli::Failure;
+use super::salvage_messages::offer_changes;
+use crate::Failure;
 
 /// Most changes of one kind in the text.
 const SHOWN_MAX: usize = 20;
@@ -45,7 +46,7 @@ pub(super) async fn offer(
     let (mut lacking, mut listed) = (Vec::new(), HashSet::new());
     for page in source.changes() {
         let page = page?;
-        let answers = client.salvage_changes(proof, &page, apply).await?;
+        let answers = offer_changes(client, proof, &page, apply).await?;
         for (LostChange { at, by, change, .. }, answer) in page.into_iter().zip(answers) {
             let (outcome, reason) = match answer.outcome() {
                 ChangeOutcome::Known => continue,
@@ -89,4 +90,16 @@ pub(super) fn text(changes: &[LackingChange]) -> String {
         text.push('\n');
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_domain::salvage::Change;
+    use strongroom_protocol::wording::with_quoted_commands;
+
+    #[test]
+    fn the_name_of_a_forgotten_person_stays_one_argument() {
+        let advice = Change::PersonForgotten { name: r"CORP\a `b` c".parse().unwrap() }.advice();
+        assert_eq!(with_quoted_commands(&advice), r"run `strongroom person forget 'CORP\a `b` c'`");
+    }
 }

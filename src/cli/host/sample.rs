@@ -2,8 +2,8 @@
 
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::rand;
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{SecretKind, bitlocker, filevault, luks};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::{SecretKind, bitlocker, filevault, luks};
 
 /// A new secret of `kind`; random text for kinds without a format.
 pub(super) fn secret(kind: SecretKind) -> Result<Secret, Unspecified> {
@@ -33,7 +33,7 @@ pub(super) fn secret(kind: SecretKind) -> Result<Secret, Unspecified> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::values::secrets::canonical;
+    use strongroom_values::secrets::canonical;
 
     use super::*;
 

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
-use strongroom_node::raft::NodeError;
-use strongroom_node::raft::StopReason;
+use strongroom_node::raft::{NodeError, StopReason};
 use strongroom_node::server::{Server, ServerError, StopSignals};
 use strongroom_node::telemetry;
 use strongroom_util::task::spawn;
@@ -16,7 +15,7 @@ use tracing_subscriber::filter::LevelFilter;
 use super::auto_join;
 use super::handover::Handover;
 use super::node_config::NodeConfig;
-use crate::cli::{Exit, Failure, Printer};
+use crate::{Exit, Failure, Printer};
 
 /// Pause between two checks for the parent process.
 const PARENT_POLL: Duration = Duration::from_millis(500);
@@ -27,7 +26,7 @@ const PARENT_POLL: Duration = Duration::from_millis(500);
 /// STRONGROOM_LOG sets their level: error, warn, info (the default), debug, trace or off. It also takes a level for
 /// one part of the program, as in debug,openraft=info.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ServerCommand {
+pub(crate) struct ServerCommand {
     #[command(flatten)]
     node: NodeConfig,
     /// Check the configuration, the files that it refers to and the data directory, and print the effective

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 use strongroom_config::{Config, Loaded};
-use strongroom_domain::values::ids::Invalid;
 use strongroom_node::server::preflight::{Findings, ports, ports_of_other_users};
 use strongroom_util::shell;
+use strongroom_values::ids::Invalid;
 
 use super::node_config::INSTALLED_CONFIG;
 use super::setup::DATA_DIR;

@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::cluster::lineage::{Fork, Lineage};
-use strongroom_domain::order::Order as _;
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::ClusterId;
+use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_node::backup::{Backup, BackupContents, BackupError, files_in, is_disk};
 use strongroom_protocol::signed::Manifest;
 use strongroom_util::shell;
+use strongroom_values::ids::{ClusterId, LogPosition};
+use strongroom_values::lineage::Fork;
+use strongroom_values::order::Order as _;
 
-use crate::cli::output::shown_path;
-use crate::cli::{Exit, Failure, Printer};
+use crate::output::shown_path;
+use crate::{Exit, Failure, Printer};
 
 /// Most files that are named as passed over.
 const NAMED_MAX: usize = 20;
@@ -169,7 +169,7 @@ fn choose<'a>(folder: &Path, newest: &'a [Newest]) -> Result<&'a Newest, Failure
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::values::ids::{Identity, Role, Timestamp};
+    use strongroom_values::ids::{Identity, Role, Timestamp};
     use uuid::Uuid;
 
     use super::*;

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _, Write as _};
 
 use strongroom_dialog::{read_line, without_echo};
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::secret::Secret;
 
-use crate::cli::input::stdin_unbuffered;
+use crate::input::stdin_unbuffered;
 
 /// The terminal of this process.
 pub(super) struct Terminal(File);

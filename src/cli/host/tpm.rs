@@ -14,8 +14,8 @@ use serde::Serialize;
 use strongroom_node::seal::{NodeKey, SealError};
 use strongroom_util::private_file;
 
-use crate::cli::{Exit, Failure};
 use crate::install::tool;
+use crate::{Exit, Failure};
 
 pub(super) const SEALED_IDENTITY: &str = "/etc/strongroom/identity.cred";
 

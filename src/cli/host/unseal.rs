@@ -18,7 +18,7 @@ use strongroom_util::private_file::{self, directory_of};
 use super::node_config::{INSTALLED_CONFIG, local_api};
 use super::setup::systemd;
 use super::tpm;
-use crate::cli::{Failure, Printer};
+use crate::{Failure, Printer};
 
 /// Longest wait for the port of the node on this host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,7 +76,7 @@ pub(super) fn why_down(path: &Path) -> Option<String> {
 
 /// Tells root if the installed node is down for lack of its identity or of disk space, or if an update of Secure Boot
 /// would stop it.
-pub(in crate::cli) fn warn_if_sealed(printer: Printer) {
+pub(crate) fn warn_if_sealed(printer: Printer) {
     if !rustix::process::geteuid().is_root() {
         return;
     }

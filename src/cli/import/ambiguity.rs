@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use strongroom_client::{Client, Label};
-use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::typed::lower;
+use strongroom_values::ids::MachineId;
+use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::typed::lower;
 
 use super::state::RecordLabel;
-use crate::cli::{Exit, Failure};
+use crate::{Exit, Failure};
 
 type Row = (RecordLabel, (ImportedMachine, Label));
 

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use strongroom_client::{Client, Label};
-use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::Timestamp;
-use strongroom_domain::values::typed::lower;
 use strongroom_protocol::proto::ImportChanges;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::typed::lower;
 
 /// Most rows of a dry run whose changes are counted.
 pub(super) const FORESEEN_MAX: usize = 500_000;

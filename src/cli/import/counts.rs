@@ -1,14 +1,14 @@
 //! The summary of an import.
 
 use serde::Serialize;
-use strongroom_domain::values::ids::RequestId;
 use strongroom_protocol::proto::{ImportChanges, WaitingUsers};
+use strongroom_values::ids::RequestId;
 
 use super::people::PeopleCounts;
 use super::preview::Understood;
 use super::run::Purpose;
-use crate::cli::Failure;
-use crate::cli::output::{counted, facts};
+use crate::Failure;
+use crate::output::{counted, facts};
 
 /// The number of records by outcome.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

@@ -4,9 +4,9 @@
 use std::collections::HashMap;
 
 use strongroom_client::{Deposit, ImportedDeposit, Label};
-use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::typed::lower;
+use strongroom_values::ids::MachineId;
+use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::typed::lower;
 
 use super::surprises::hash;
 
@@ -92,10 +92,10 @@ mod tests {
     use std::io::Cursor;
 
     use proptest::prelude::*;
-    use strongroom_domain::values::secrets::bitlocker;
+    use strongroom_import::{ImportDefaults, ImportFormat, ImportRecord, Reopen, rows};
+    use strongroom_values::secrets::bitlocker;
 
     use super::*;
-    use crate::import::{ImportDefaults, ImportFormat, ImportRecord, Reopen, rows};
 
     /// What an import sends: the keys that go at once, whose order has no effect, and then the others in their order.
     fn sent(lines: &[String]) -> (Vec<String>, Vec<String>) {

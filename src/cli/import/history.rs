@@ -4,8 +4,8 @@ use strongroom_client::Client;
 use strongroom_protocol::proto::ImportFacts;
 
 use super::waiting;
-use crate::cli::output::{cell, minute, table};
-use crate::cli::{Failure, Printer, steps};
+use crate::output::{cell, minute, table};
+use crate::{Failure, Printer, steps};
 
 pub(super) async fn list(client: &Client, printer: Printer) -> Result<(), Failure> {
     let listed = client.imports().await?;

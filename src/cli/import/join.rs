@@ -2,10 +2,10 @@
 
 use strongroom_client::{Client, ClientError, ImportedDeposit, Label};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
-use strongroom_domain::command::filing::Renaming;
-use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::{JoinedRow, SourceRow};
+use strongroom_values::deposit::Renaming;
+use strongroom_values::ids::{MachineId, UserName};
+use strongroom_values::inventory::ImportedMachine;
 
 use super::run::{ImportRun, Purpose};
 use super::state::RecordLabel;

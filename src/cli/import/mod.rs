@@ -24,13 +24,13 @@ pub(super) mod waiting;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use strongroom_domain::values::ids::VolumeId;
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_import::{ColumnMapping, ImportFormat};
+use strongroom_values::ids::VolumeId;
+use strongroom_values::secrets::SecretKind;
 
 use self::run::{ImportRun, Purpose};
 use self::source::SourceFile;
 use super::{Failure, Global, Printer};
-use crate::import::{ColumnMapping, ImportFormat};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ImportCommand {

@@ -9,18 +9,19 @@ use serde::Serialize;
 use strongroom_client::{Client, ClientError, MachineNoted};
 use strongroom_domain::access::approvals::LINK_WAITS;
 use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
-use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::UserName;
+use strongroom_import::{AccountRow, PeopleRows};
 use strongroom_protocol::clock::now;
+use strongroom_protocol::proto;
 use strongroom_protocol::proto::WaitingUsers;
+use strongroom_values::ids::UserName;
+use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
 
 use super::run::PRINTED_MAX;
 use super::source::{SourceFile, unreadable};
 use super::waiting;
-use crate::cli::output::{counted, facts};
-use crate::cli::{Exit, Failure, Global, Printer};
-use crate::import::{AccountRow, PeopleRows};
+use crate::output::{counted, facts};
+use crate::{Exit, Failure, Global, Printer};
 
 /// The line of a row that comes from a directory.
 pub(super) const OF_DIRECTORY: u64 = 0;
@@ -30,7 +31,7 @@ const LEAVERS_MAX: u64 = 25;
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct PeopleArgs {
+pub(crate) struct PeopleArgs {
     /// The file to read. Use - for standard input.
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -206,7 +207,7 @@ impl PeopleImport {
         for chunk in accounts.chunks(PEOPLE_PER_ENTRY_MAX) {
             let sent = Vec::from_iter(chunk.iter().map(|(_, account)| account.clone()));
             for ((line, account), (answer, ends)) in
-                chunk.iter().zip(client.import_accounts(&sent, false).await?)
+                chunk.iter().zip(client.import_accounts(&messages(&sent), false).await?)
             {
                 match &answer {
                     MachineNoted::Refused(why)
@@ -331,7 +332,7 @@ async fn leavers_among(
         Vec::from_iter(accounts.iter().map(|(_, own)| own).filter(|own| own.status.has_ended()).cloned());
     let mut leavers = BTreeSet::new();
     for chunk in disabled.chunks(PEOPLE_PER_ENTRY_MAX) {
-        let answers = chunk.iter().zip(client.import_accounts(chunk, true).await?);
+        let answers = chunk.iter().zip(client.import_accounts(&messages(chunk), true).await?);
         leavers.extend(answers.filter(|(_, (_, ends))| *ends).map(|(own, _)| own.names[0].clone()));
     }
     Ok(leavers)
@@ -405,6 +406,16 @@ impl PeopleCounts {
         let lines = lines.chain([("rejected", self.rejected)]);
         facts(&lines.map(|(name, count)| (name, count.to_string())).collect::<Vec<_>>())
     }
+}
+
+fn messages(accounts: &[ImportedAccount]) -> Vec<proto::ImportedAccount> {
+    let message = |account: &ImportedAccount| proto::ImportedAccount {
+        names: account.names.iter().map(ToString::to_string).collect(),
+        disabled: account.status.is_disabled,
+        expired: account.status.is_expired,
+        of_directory: account.is_of_directory,
+    };
+    accounts.iter().map(message).collect()
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 
 use serde::Serialize;
-use strongroom_domain::values::ids::{MachineId, UserName};
-use strongroom_domain::values::typed::lower;
+use strongroom_import::{ImportRecord, ImportRow};
+use strongroom_values::ids::{MachineId, UserName};
+use strongroom_values::typed::lower;
 
 use super::surprises::{COMPARED_MAX, hash};
-use crate::import::{ImportRecord, ImportRow};
 
 /// Most keys, and most machines, that are shown as examples.
 const EXAMPLES_MAX: usize = 3;

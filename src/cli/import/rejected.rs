@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use strongroom_client::BulkRefused;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId};
+use strongroom_values::ids::{Invalid, KeyId, MachineId};
 use tonic::Code;
 
-use crate::cli::{Exit, Failure};
+use crate::{Exit, Failure};
 
 /// A rejected record. Scripts rely on the names.
 #[derive(Debug, Serialize)]

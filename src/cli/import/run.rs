@@ -11,10 +11,13 @@ use std::time::Instant;
 
 use indicatif::ProgressBar;
 use strongroom_client::{BulkRefused, Client, ImportedDeposit, Label};
-use strongroom_domain::command::filing::{Renaming, RowNotes};
-use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{Invalid, MachineId, RequestId};
+use strongroom_import::{
+    ImportDefaults, ImportFormat, ImportRecord, ImportRow, ImportRows, Reopen, SourceNotes, rows,
+};
 use strongroom_protocol::proto::{ImportChanges, WaitingUsers};
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::ids::{Invalid, MachineId, RequestId};
+use strongroom_values::inventory::ImportedMachine;
 
 use super::changes::Counter;
 use super::counts::{ImportSummary, RecordCounts, text};
@@ -25,11 +28,8 @@ use super::source::{SourceFile, unreadable};
 use super::state::{ImportState, RecordLabel};
 use super::surprises::Surprises;
 use super::{FileArgs, waiting};
-use crate::cli::output::counted;
-use crate::cli::{Exit, Failure, Printer};
-use crate::import::{
-    ImportDefaults, ImportFormat, ImportRecord, ImportRow, ImportRows, Reopen, SourceNotes, rows,
-};
+use crate::output::counted;
+use crate::{Exit, Failure, Printer};
 
 /// Most rejected records that are printed if there is no file for them, and most remarks.
 pub(super) const PRINTED_MAX: u64 = 20;

@@ -9,9 +9,10 @@ use strongroom_client::{
     BulkAnswer, BulkRefused, Client, ClientError, ImportedDeposit, Label, MachineNoted, UNANSWERED_MAX,
 };
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
-use strongroom_domain::command::filing::Renaming;
-use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{MachineId, Timestamp};
+use strongroom_import::ImportRows;
+use strongroom_values::deposit::Renaming;
+use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::inventory::ImportedMachine;
 use tokio::sync::mpsc;
 use tonic::Code;
 
@@ -20,8 +21,7 @@ use super::join::DeviceLinks;
 use super::run::{ImportItem, ImportRun, Purpose};
 use super::state::RecordLabel;
 use super::{ambiguity, known};
-use crate::cli::Failure;
-use crate::import::ImportRows;
+use crate::Failure;
 
 /// Most keys that wait for the end of the file because their computers may have been renamed.
 const DEFERRED_MAX: usize = 100_000;

@@ -6,14 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use strongroom_domain::values::ids::RequestId;
-use strongroom_domain::values::text::Utf8;
+use strongroom_import::{ImportError, ImportFormat};
 use strongroom_protocol::metadata::TraceId;
+use strongroom_values::ids::RequestId;
+use strongroom_values::text::Utf8;
 use zeroize::Zeroizing;
 
 use super::people::PeopleCounts;
-use crate::cli::{Exit, Failure, system};
-use crate::import::{ImportError, ImportFormat};
+use crate::{Exit, Failure, system};
 
 /// Stands for standard input.
 const STANDARD_INPUT: &str = "-";
@@ -38,7 +38,7 @@ impl SourceFile {
     /// The same file with other `options` is another import.
     pub fn open(path: &Path, options: &str) -> Result<Self, Failure> {
         if path == Path::new(STANDARD_INPUT) {
-            let source = crate::cli::input::stdin_unbuffered().map_err(|error| unreadable(error.into()))?;
+            let source = crate::input::stdin_unbuffered().map_err(|error| unreadable(error.into()))?;
             return Ok(Self::stream(source, false));
         }
         let file = File::open(path).map_err(|error| unreadable(error.into()))?;

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use strongroom_client::{Deposit, ImportedDeposit, Label};
-use strongroom_domain::values::ids::{KeyId, MachineId};
+use strongroom_import::SourceId;
+use strongroom_values::ids::{KeyId, MachineId};
 
 use super::changes::ForeseenRows;
 use super::counts::RecordCounts;
 use super::preview::Preview;
 use super::rejected::RejectionFile;
 use super::remarks::Remarks;
-use crate::cli::Failure;
-use crate::import::SourceId;
+use crate::Failure;
 
 #[derive(Default)]
 pub(super) struct ImportState {

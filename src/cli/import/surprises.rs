@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hasher as _};
 
 use strongroom_client::Deposit;
-use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{LOCAL_DOMAIN, MachineId, UserName};
-use strongroom_domain::values::secrets::SecretKind;
-use strongroom_domain::values::typed::lower;
+use strongroom_values::ids::{LOCAL_DOMAIN, MachineId, UserName};
+use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::typed::lower;
 
 use super::run::PRINTED_MAX;
 
@@ -158,7 +158,7 @@ pub(super) fn hash(value: &impl std::hash::Hash) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::values::secret::Secret;
+    use strongroom_values::secret::Secret;
 
     use super::*;
 

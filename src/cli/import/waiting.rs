@@ -2,11 +2,11 @@
 
 use strongroom_protocol::proto::WaitingUsers;
 
-use crate::cli::{Exit, Failure};
+use crate::{Exit, Failure};
 
 /// Turns a success into exit code 4 if users wait. A failure keeps its code, and tells of them too. `done` says what has
 /// taken effect.
-pub(in crate::cli) fn finish(
+pub(crate) fn finish(
     ended: Result<(), Failure>,
     waiting: Option<WaitingUsers>,
     done: &str,

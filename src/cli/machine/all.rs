@@ -7,18 +7,18 @@ use serde_json::json;
 use strongroom_client::Client;
 use strongroom_domain::reports::kept::DetailFilter;
 use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
-use strongroom_protocol::proto::csv::LIST_JOIN;
+use strongroom_lists::csv::LIST_JOIN;
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};
 
-use crate::cli::output::{cell, table};
-use crate::cli::report::Machines;
-use crate::cli::user::UserArgument;
-use crate::cli::{Failure, Printer};
+use crate::output::{cell, table};
+use crate::report::Machines;
+use crate::user::UserArgument;
+use crate::{Failure, Printer};
 
 // In a report, `--after` conflicts with `--sort`, which this command does not have.
 #[derive(Debug, clap::Args)]
 #[command(mut_args = |arg| arg.conflicts_with(Resettable::<Id>::Reset))]
-pub(in crate::cli) struct ListArgs {
+pub(crate) struct ListArgs {
     #[command(flatten)]
     machines: Machines,
     /// Only computers whose model contains this text.
@@ -40,7 +40,7 @@ struct ListedMachine {
 }
 
 impl ListArgs {
-    /// The command filters by the details itself, so that it also works with nodes of earlier releases.
+    /// A report's filter has no details, so the command filters by them itself.
     pub(super) async fn run(self, client: &Client, printer: Printer) -> Result<(), Failure> {
         let details = DetailFilter::new(&self.model.unwrap_or_default(), &self.error.unwrap_or_default());
         let user = self.machines.user.as_ref().map(UserArgument::as_filter).unwrap_or_default();

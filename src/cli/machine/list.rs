@@ -4,19 +4,19 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use strongroom_domain::values::text::Utf8;
-use strongroom_protocol::proto::computer_list::{ComputerList, Purpose};
+use strongroom_lists::computer_list::{ComputerList, Purpose};
+use strongroom_values::text::Utf8;
 
-use crate::cli::{Exit, Failure};
+use crate::{Exit, Failure};
 
 /// Largest file, in MiB: room for the JSON of a report on the most computers that a list may have.
 const FILE_MAX_MIB: u64 = 64;
 
 /// The computers in a file, of which there is at least one.
-pub(in crate::cli) fn read(path: &Path, purpose: Purpose) -> Result<ComputerList, Failure> {
+pub(crate) fn read(path: &Path, purpose: Purpose) -> Result<ComputerList, Failure> {
     let invalid =
         |what: String| Failure::new(Exit::Invalid, format!("cannot use the computer list in --from: {what}"));
-    let file = if path == Path::new("-") { crate::cli::input::stdin_unbuffered() } else { File::open(path) };
+    let file = if path == Path::new("-") { crate::input::stdin_unbuffered() } else { File::open(path) };
     let (mut bytes, max_bytes) = (Vec::new(), FILE_MAX_MIB << 20);
     let read = file.and_then(|file| Utf8::new(file).take(max_bytes + 1).read_to_end(&mut bytes));
     if read.map_err(|error: io::Error| {

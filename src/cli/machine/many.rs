@@ -5,24 +5,24 @@ use std::path::PathBuf;
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use strongroom_client::{Client, ClientError};
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::typed::lower;
-use strongroom_protocol::proto::computer_list::{ListedComputer, Place, Purpose, TargetColumn};
+use strongroom_lists::computer_list::{ListedComputer, Place, Purpose, TargetColumn};
 use strongroom_protocol::proto::{ChangeMachineRequest, MachineFacts};
+use strongroom_values::ids::MachineId;
+use strongroom_values::typed::lower;
 use uuid::Uuid;
 
 use super::list::read;
 use super::text::print;
-use crate::cli::failure::approval_of;
-use crate::cli::output::{counted, table, term};
-use crate::cli::user::unknown_warning;
-use crate::cli::{Exit, Failure, OutputFormat, Printer};
+use crate::failure::approval_of;
+use crate::output::{counted, table, term};
+use crate::user::unknown_warning;
+use crate::{Exit, Failure, OutputFormat, Printer};
 
 /// Machines that are changed at once.
 const AT_ONCE: usize = 8;
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Machines {
+pub(crate) struct Machines {
     /// The computer's name or serial number.
     #[arg(value_parser = MachineId::called, required_unless_present = "from")]
     machine: Option<MachineId>,

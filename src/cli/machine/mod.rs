@@ -9,9 +9,9 @@ use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_domain::values::ids::MachineId;
-use strongroom_protocol::proto::computer_list::TargetColumn;
+use strongroom_lists::computer_list::TargetColumn;
 use strongroom_protocol::proto::{AssignmentFacts, ChangeMachineRequest, Departure, UnassignedMachine};
+use strongroom_values::ids::MachineId;
 
 use self::all::ListArgs;
 use self::many::Machines;

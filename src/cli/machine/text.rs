@@ -1,20 +1,20 @@
 //! A machine, in words and tables.
 
 use strongroom_domain::latest::Cause;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyAnswer, KeyFacts, MachineFacts, UserFacts,
 };
 use strongroom_util::shell;
+use strongroom_values::ids::Timestamp;
 
-use crate::cli::output::{facts, table, term, who, wrapped};
-use crate::cli::{Failure, Printer};
+use crate::output::{facts, table, term, who, wrapped};
+use crate::{Failure, Printer};
 
 const WHILE_LOST: &str = "While the computer is marked as lost, self-service is off, and the help desk needs \
     an approval to reveal its keys.";
 
 /// Prints a machine as a change has left it, or would.
-pub(in crate::cli) fn print(machine: &MachineFacts, dry_run: bool, printer: Printer) -> Result<(), Failure> {
+pub(crate) fn print(machine: &MachineFacts, dry_run: bool, printer: Printer) -> Result<(), Failure> {
     let before = if dry_run { "dry run: nothing was changed. This would be the result:\n\n" } else { "" };
     printer.result(machine, || format!("{before}{}", text(machine)))
 }
@@ -94,7 +94,7 @@ fn text(machine: &MachineFacts) -> String {
 fn sentences(person: &UserFacts, is_lost: bool) -> Vec<String> {
     // The node's answer says whose key it is, and leaves out that a lost computer needs an approval.
     let verb = if is_lost { "is entitled to the key" } else { "gets the key" };
-    let explained = |answer: &KeyAnswer| explanation(answer).replacen("gets the key", verb, 1);
+    let explained = |answer: &KeyAnswer| answer.explanation.as_str().replacen("gets the key", verb, 1);
     let main = match &person.answer {
         Some(answer) => explained(answer),
         None => "gets no key, because none is escrowed for a fixed drive".to_owned(),
@@ -107,11 +107,6 @@ fn sentences(person: &UserFacts, is_lost: bool) -> Vec<String> {
         ));
     }
     lines
-}
-
-/// A node of an earlier release sends only the text of the stored reason.
-fn explanation(answer: &KeyAnswer) -> &str {
-    if answer.explanation.is_empty() { &answer.text } else { &answer.explanation }
 }
 
 /// The command that settles a device which has not proved that it is the machine, or has not proved every key.
@@ -198,7 +193,7 @@ fn advice(machine: &str, key: &KeyFacts) -> Option<String> {
 }
 
 /// A table of assignments. Its first column is `title`.
-pub(in crate::cli) fn assignments(
+pub(crate) fn assignments(
     all: &[AssignmentFacts],
     title: &str,
     first: fn(&AssignmentFacts) -> &String,
@@ -235,6 +230,6 @@ fn key_row(key: &KeyFacts) -> Vec<String> {
     vec![format!("{:.8}", key.key_id), key.volume.clone(), state, users]
 }
 
-pub(in crate::cli) fn day(milliseconds: u64) -> String {
+pub(crate) fn day(milliseconds: u64) -> String {
     format!("{:.10}", Timestamp(milliseconds).to_string())
 }

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use strongroom_protocol::proto::StatusResponse;
 
-use crate::cli::output::table;
-use crate::cli::{Failure, Printer};
+use crate::output::table;
+use crate::{Failure, Printer};
 
 pub(super) fn print(status: &StatusResponse, printer: Printer) -> Result<(), Failure> {
     let members: Vec<Value> = status

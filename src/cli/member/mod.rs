@@ -9,13 +9,13 @@ use clap::{Args, Subcommand};
 use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, EndpointAddress};
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
 use strongroom_protocol::proto::{
     AddMember, DemoteMember, InviteRequest, MemberProgress, MembershipChange, PromoteMember, RemoveMember,
     ReplaceMember, TransferLeader,
 };
+use strongroom_values::ids::NodeId;
 
 use self::result::ChangeResult;
 use super::access::InviteArgs;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration, ProgressBar};
 use strongroom_protocol::proto::MemberProgress;
 
-use crate::cli::Printer;
+use crate::Printer;
 
 /// How often the spinner turns while nothing is reported.
 const TICK: Duration = Duration::from_millis(120);

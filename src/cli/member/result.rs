@@ -3,7 +3,7 @@
 use serde::Serialize;
 use strongroom_protocol::proto::{MemberProgress, Members};
 
-use crate::cli::output::table;
+use crate::output::table;
 
 /// The end of a change. Scripts rely on the names.
 #[derive(Serialize)]

@@ -5,7 +5,7 @@ use strongroom_domain::reports::LIST_SEPARATOR;
 use strongroom_protocol::proto::{ReportColumn, ReportRow};
 
 use super::terminal::{TABLE_WIDTH, fit, wrapped};
-use crate::cli::output::{facts, minute_of, who};
+use crate::output::{facts, minute_of, who};
 
 /// The columns of the drives: name, title and width.
 const DRIVES: [(&str, &str, usize); 5] = [
@@ -17,7 +17,7 @@ const DRIVES: [(&str, &str, usize); 5] = [
 ];
 
 /// The page: facts about the machine, its drives in a table, and the problems of each drive.
-pub(in crate::cli) fn computer_text(columns: &[ReportColumn], rows: &[ReportRow]) -> String {
+pub(crate) fn computer_text(columns: &[ReportColumn], rows: &[ReportRow]) -> String {
     let Some(first) = rows.first() else { return "there is no data about this computer".to_owned() };
     let said =
         columns.iter().zip(&first.cells).filter(|(column, cell)| column.of_machine && !cell.is_empty());

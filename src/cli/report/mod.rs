@@ -9,11 +9,10 @@ pub(super) mod render;
 mod terminal;
 
 use clap::{Args, Subcommand, ValueEnum};
-use strongroom_domain::latest::FindingKind;
-use strongroom_domain::machines::reported::words::Status;
 use strongroom_domain::reports::{MachinePattern, ReportKind};
-use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto;
+use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::words::{FindingKind, Status};
 
 use self::render::Render;
 use super::args::{ReadArgs, time};
@@ -163,7 +162,7 @@ pub(super) enum ReportFormat {
     Json,
 }
 
-fn pattern(text: &str) -> Result<String, strongroom_domain::values::ids::Invalid> {
+fn pattern(text: &str) -> Result<String, strongroom_values::ids::Invalid> {
     text.parse::<MachinePattern>().map(|_| text.to_owned())
 }
 

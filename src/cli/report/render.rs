@@ -4,22 +4,22 @@ use std::io::{self, BufWriter, Stdout, Write};
 
 use serde_json::{Map, Value, json};
 use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
-use strongroom_protocol::proto::csv::{LIST_JOIN, csv_line};
+use strongroom_lists::csv::{LIST_JOIN, csv_line};
 use strongroom_protocol::proto::{ReportColumn, ReportHeader, ReportRow, ReportRows, ReportTotals};
 use strongroom_util::shell;
 
 use super::ReportFormat;
 use super::computer::computer_text;
 use super::terminal::fit;
-use crate::cli::output::{counted, freshness, has_reader, minute};
-use crate::cli::{Failure, Printer};
+use crate::output::{counted, freshness, has_reader, minute};
+use crate::{Failure, Printer};
 
 /// Characters of a date, and of a date with hours and minutes.
 const DATE: usize = 10;
 const MINUTE: usize = 16;
 
 /// A report that is being printed.
-pub(in crate::cli) struct Render {
+pub(crate) struct Render {
     kind: ReportKind,
     columns: Vec<ReportColumn>,
     printer: Printer,
@@ -178,7 +178,7 @@ fn more_text(kind: ReportKind, totals: &ReportTotals) -> Option<String> {
 }
 
 /// A row as JSON: all columns, only those about the machine, or only the others.
-pub(in crate::cli) fn object(columns: &[ReportColumn], row: &ReportRow, of_machine: Option<bool>) -> Value {
+pub(crate) fn object(columns: &[ReportColumn], row: &ReportRow, of_machine: Option<bool>) -> Value {
     let cells = columns.iter().zip(&row.cells);
     let wanted = cells.filter(|(column, _)| of_machine.is_none_or(|wanted| column.of_machine == wanted));
     let object: Map<String, Value> =
@@ -254,6 +254,7 @@ fn moment(text: &str, width: usize) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use strongroom_domain::reports::census::BY_URGENCY;
     use unicode_width::UnicodeWidthStr as _;
 
     use super::super::terminal::TABLE_WIDTH;
@@ -296,7 +297,7 @@ pub(super) mod tests {
     fn the_name_of_a_finding_is_never_cut_off() {
         let widths = widths(ReportKind::Findings).unwrap();
         let (_, width) = widths.iter().find(|(name, _)| *name == "finding").unwrap();
-        for kind in strongroom_domain::reports::latest::FindingKind::by_urgency() {
+        for kind in BY_URGENCY {
             assert!(kind.as_str().len() <= *width, "{kind:?}");
         }
     }

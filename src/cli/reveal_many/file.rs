@@ -12,15 +12,15 @@ use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::{AskManyRequest, LeftOutKey, RevealManyResponse};
 use strongroom_util::private_file;
+use strongroom_values::secret::Secret;
 use zeroize::Zeroizing;
 
-use crate::cli::lines::FileLines;
-use crate::cli::output::shown_path;
-use crate::cli::whole_file::{IfExists, WholeFile};
-use crate::cli::{Exit, Failure};
+use crate::lines::FileLines;
+use crate::output::shown_path;
+use crate::whole_file::{IfExists, WholeFile};
+use crate::{Exit, Failure};
 
 /// The advice for a file that the system does not let us write.
 const CHECK_FOLDER: &str =

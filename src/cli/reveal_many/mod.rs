@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_protocol::proto::key_list::{KeyList, SheetWords};
-use strongroom_protocol::proto::{AskManyRequest, AskManyResponse};
-use strongroom_protocol::proto::{Freshness, computer_list};
+use strongroom_lists::computer_list;
+use strongroom_lists::key_list::{KeyList, SheetWords};
+use strongroom_protocol::proto::{AskManyRequest, AskManyResponse, Freshness};
 
 use self::file::{KeyFile, LeftOut, Purpose};
 use super::output::{counted, freshness, shown_path, table, wrapped};

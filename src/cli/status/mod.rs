@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
-use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
-use strongroom_protocol::proto::{FailingDuty, RevealWave, WarningStep};
+use strongroom_protocol::proto::{
+    BackupStatus, FailingDuty, KeyringStatus, NodeStatus, RevealWave, StatusResponse, WarningStep,
+};
+use strongroom_values::ids::Timestamp;
 
 use super::global::AsNode;
 use super::output::{age, cell, counted, facts, table, wrapped};
@@ -246,8 +247,7 @@ impl<'a> StatusReport<'a> {
             (1, _) => format!("1 of {all} voting nodes is offline"),
             _ => format!("{offline} of {all} voting nodes are offline"),
         };
-        // Older nodes do not report their health.
-        match self.health.or_else(|| self.failure_tolerance.is_none().then_some("no-quorum")) {
+        match self.health {
             Some(health) if health != "healthy" && offline == 0 => {
                 format!("{health}: see the warnings; {voters}")
             }

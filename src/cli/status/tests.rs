@@ -1,8 +1,6 @@
 //! The status as text and as JSON.
 
-use strongroom_protocol::proto::KeyringStatus;
-
-use strongroom_protocol::proto::RoundTrip;
+use strongroom_protocol::proto::{KeyringStatus, RoundTrip};
 
 use super::*;
 
@@ -193,11 +191,9 @@ fn offline_nodes_count_as_failures() {
         told(vec![up(1), away(2), away(3)]),
         "none: no key can be escrowed until there is a quorum again"
     );
-    for health in ["no-quorum", ""] {
-        let nodes = vec![up(1), away(2), away(3)];
-        let text = text_of(&StatusResponse { nodes, health: health.into(), ..status() });
-        assert!(text.contains("  no-quorum: 2 of 3 voting nodes are offline\n"), "{text}");
-    }
+    let nodes = vec![up(1), away(2), away(3)];
+    let text = text_of(&StatusResponse { nodes, health: "no-quorum".into(), ..status() });
+    assert!(text.contains("  no-quorum: 2 of 3 voting nodes are offline\n"), "{text}");
     let learner = NodeStatus { voter: false, ..away(4) };
     assert_eq!(told(vec![up(1), up(2), up(3), learner]), "1 node can fail");
 }

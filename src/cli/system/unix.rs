@@ -6,7 +6,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::values::text::Utf8;
+use strongroom_values::text::Utf8;
 
 /// [`default_profile`], as the help names it.
 pub(super) const DEFAULT_PROFILE: &str = "~/.config/strongroom/profile";

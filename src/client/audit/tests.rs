@@ -4,12 +4,12 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, StreamExt as _};
-use strongroom_domain::values::ids::Role;
 use strongroom_protocol::proto::audit_service_server::{AuditService, AuditServiceServer};
 use strongroom_protocol::proto::{
     AuditLine, EvidenceResponse, ForgetReceiverRequest, ForgottenReceiver, ReceiverTests,
     TestReceiversRequest,
 };
+use strongroom_values::ids::Role;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 

@@ -7,8 +7,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
-use strongroom_domain::values::ids::{KeyId, Timestamp};
-use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
@@ -16,6 +14,8 @@ use strongroom_protocol::proto::{
     EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest, RefusedRecord,
 };
 use strongroom_protocol::signed::parse_fingerprint;
+use strongroom_values::ids::{KeyId, Timestamp};
+use strongroom_values::sealed::Fingerprint;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
@@ -23,7 +23,7 @@ use tonic::{Code, Response, Status, Streaming};
 use uuid::Uuid;
 
 use super::error::is_temporary;
-use super::{Budget, Client, ClientError, ImportedDeposit, Label, escrow_request};
+use super::{Budget, Client, ClientError, ImportedDeposit, Label};
 
 /// Most records that may wait for their answers: enough to fill a node's batches.
 pub const UNANSWERED_MAX: usize = 2_048;
@@ -350,7 +350,7 @@ pub(super) fn imported_request(request_id: String, key: &ImportedDeposit, label:
         machine_unit: label.unit.clone(),
         machine_domain: machine_domain.clone(),
         made_at_ms: made_at.map(|at| at.0),
-        ..escrow_request(request_id, deposit)
+        ..EscrowRequest::new(request_id, deposit)
     }
 }
 

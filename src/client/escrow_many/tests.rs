@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use futures_util::stream;
-use strongroom_domain::values::ids::Role;
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::escrow_service_server::{EscrowService, EscrowServiceServer};
 use strongroom_protocol::proto::{EscrowManyResponse, KeptRecord, RefusedRecord};
+use strongroom_values::ids::Role;
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::SecretKind;
 use tonic::Request;
 use tonic::service::Routes;
 

@@ -1,11 +1,10 @@
 //! The client against nodes of our own making: real connections and certificates, answers by script.
 
-use strongroom_domain::reports::lookup::FIND_LIMIT_MAX;
-use strongroom_domain::values::ids::Role;
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::tls::RevocationFile;
 use strongroom_protocol::tls::ca::{IssueRequest, Selector};
 use strongroom_protocol::tls::testing::TestCa;
+use strongroom_values::ids::Role;
+use strongroom_values::secrets::SecretKind;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -195,7 +194,7 @@ async fn the_largest_answer_to_a_lookup_is_taken() {
     let ca = TestCa::new(CLUSTER);
     let node = ScriptedNode::start(ca.tls(Role::Node, "1"), vec![]).await;
     let found = client(&ca, &[&node]).find(&proto::FindRequest::default()).await;
-    assert_eq!(found.unwrap().keys.len(), FIND_LIMIT_MAX);
+    assert_eq!(found.unwrap().keys.len(), scripted::FOUND_KEYS);
 }
 
 #[tokio::test]

@@ -6,17 +6,19 @@ use std::sync::Mutex;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use strongroom_domain::machines::USERS_PER_MACHINE_MAX;
-use strongroom_domain::values::ids::{USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES};
 use strongroom_protocol::proto::cluster_service_server::{ClusterService, ClusterServiceServer};
 use strongroom_protocol::proto::escrow_service_server::{EscrowService, EscrowServiceServer};
 use strongroom_protocol::proto::recovery_service_server::{RecoveryService, RecoveryServiceServer};
+use strongroom_values::ids::{USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES};
 use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Request, Response, Streaming};
 use uuid::Uuid;
 
 use super::*;
+
+/// The keys in an answer to a lookup, which is then larger than tonic accepts by default.
+pub(super) const FOUND_KEYS: usize = 1_000;
 
 /// The answers of a node.
 #[derive(Clone, Default)]
@@ -78,9 +80,9 @@ impl EscrowService for NodeScript {
 impl RecoveryService for NodeScript {
     async fn find(&self, _: Request<proto::FindRequest>) -> Result<Response<proto::FindResponse>, Status> {
         let part = "n".repeat(USER_PART_MAX_BYTES);
-        let users = vec![format!("{part}\\{part}"); USERS_PER_MACHINE_MAX];
+        let users = vec![format!("{part}\\{part}"); 64];
         let key = proto::Key { volume: "v".repeat(VOLUME_ID_MAX_BYTES), users, ..Default::default() };
-        Ok(Response::new(proto::FindResponse { keys: vec![key; FIND_LIMIT_MAX], ..Default::default() }))
+        Ok(Response::new(proto::FindResponse { keys: vec![key; FOUND_KEYS], ..Default::default() }))
     }
 
     unused_methods! {

@@ -1,9 +1,9 @@
 //! The replicated commands about people, devices and names.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{DeviceId, MachineId, UserName};
 
 use crate::access::records::labels::MachineLabel;
-use crate::values::ids::{DeviceId, MachineId, UserName};
 
 /// A command about people, devices or names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub enum AccessAction {
     /// then those in the provider's further claims.
     SignIn(UserName, Vec<UserName>),
     /// Store people, each as a list of names. At most
-    /// [`PEOPLE_PER_ENTRY_MAX`](crate::apply::PEOPLE_PER_ENTRY_MAX).
+    /// [`PEOPLE_PER_ENTRY_MAX`](strongroom_values::limits::PEOPLE_PER_ENTRY_MAX).
     ImportPeople(Vec<Vec<UserName>>),
     /// An officer frees a name for another account.
     ReleasePerson {

@@ -1,13 +1,14 @@
 //! Reads single rows about access. Each function fails only if the storage does.
 
+use strongroom_values::ids::{RequestId, Timestamp};
+use strongroom_values::tally::Slots;
+
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::credentials::source::SessionGeneration;
 use crate::access::disclosure::tallies::{DenialTally, RevealTally};
 #[doc(inline)]
 pub use crate::access::records::lookup::access;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{RequestId, Timestamp};
-use crate::values::tally::Slots;
 
 /// The requests for approval that have not expired at `now`, granted or not, ordered by key.
 pub fn approvals<S: Rows>(rows: &S, now: Timestamp) -> Result<Vec<Approval>, StateError> {

@@ -25,56 +25,54 @@ pub mod unapplied;
 
 use std::sync::Arc;
 
-pub use self::access::enrolment::computers::CERTIFICATE_NAME_MAX_BYTES;
-pub use self::access::people::PEOPLE_PER_ENTRY_MAX;
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{Identity, Invalid, LogPosition, RequestId, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+
 pub use self::access::revocation::check_list_fits;
 pub use self::access::sign_in::SIGN_INS_PER_HOUR_MAX;
-pub use self::audit::reconcile::check as check_entry;
-pub use self::cluster::feature_level::too_new;
-pub use self::cluster::nodes::{
-    KEYRING_MAX_BYTES, NODE_ADDRESS_MAX_BYTES, RECIPIENT_MAX_BYTES, ZONE_MAX_BYTES,
-};
-pub use self::compliance::COMPLIANCE_BATCH_MAX;
-pub use self::compliance::exemption::EXEMPTION_REQUESTS_PER_HOUR_MAX;
-pub use self::keys::escrow::{DISPUTED_MAX, SEALED_OVERHEAD_MAX_BYTES};
-pub use self::keys::escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
-pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest};
-pub use self::machines::changes::{ForeseenRow, ImportChanges};
-pub use self::machines::inventory::MACHINES_PER_ENTRY_MAX;
-pub use self::machines::review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
-pub use self::salvage::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, salvaged};
-
 use self::access::{
     approval, denials, enrolment, invitations, leavers, machine_change, people, policy, reveal, revocation,
     sign_in, sign_out,
 };
+pub use self::audit::reconcile::check as check_entry;
 use self::audit::{audit_expiry, notify, reconcile};
+pub use self::cluster::feature_level::too_new;
+pub use self::cluster::nodes::{
+    KEYRING_MAX_BYTES, NODE_ADDRESS_MAX_BYTES, RECIPIENT_MAX_BYTES, ZONE_MAX_BYTES,
+};
 use self::cluster::{backup, feature_level, nodes, recipients};
+pub use self::compliance::COMPLIANCE_BATCH_MAX;
+pub use self::compliance::exemption::EXEMPTION_REQUESTS_PER_HOUR_MAX;
 use self::compliance::{agents, exemption};
 use self::keys::escrow::{self, Offer};
+pub use self::keys::escrow::{DISPUTED_MAX, SEALED_OVERHEAD_MAX_BYTES};
+pub use self::keys::escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
+pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest};
 use self::keys::{batch, escrow_many, reseal, rotation};
+pub use self::machines::changes::{ForeseenRow, ImportChanges};
+pub use self::machines::inventory::MACHINES_PER_ENTRY_MAX;
+pub use self::machines::review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
 use self::machines::{correction, inventory, labels, review};
+pub use self::salvage::{SALVAGED_PER_ENTRY_MAX_BYTES, missing, salvaged};
 use crate::access::approvals::second;
 use crate::access::changes::AccessAction;
 use crate::access::credentials::source::SUBJECT_MAX_BYTES;
 use crate::access::people::leavers::{Disabled, blocks_caller};
-use crate::audit::Heads;
+use crate::audit::{AuditRecord, Heads};
 use crate::cluster::ClusterRecord;
-use crate::command::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
-use crate::command::{Action, Reply};
-use crate::keys::KeyState;
-use crate::latest::{AddedAction, Answer, AuditRecord, Command, Credential, Denial, Event, Source};
+use crate::command::filing::{Filing, SealedCopy, SealingRequest};
+use crate::command::{Action, Command, Reply};
+use crate::latest::{AddedAction, Answer, Credential, Denial, Event, Source};
 use crate::legacy;
 pub use crate::policy::reason::{REASON_MAX_BYTES, check_reason};
-use crate::policy::{Operation, allows};
-pub use crate::released::command::apply;
+use crate::policy::{Operation, allows, is_second};
 use crate::reports::lookup;
 use crate::state::cache::Cached;
 use crate::state::growth::{Cascading, Grown};
 use crate::state::rows::ONLY_ROW;
-use crate::state::{LogPosition, State, StateError};
-use crate::values::ids::{Identity, Invalid, RequestId, Timestamp};
-use crate::values::refusal::Refusal;
+use crate::state::{State, StateError};
 
 /// Longest network address of a caller, in bytes: an IPv6 address with zone and port.
 pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;
@@ -348,7 +346,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
     /// Checks that the caller may approve a request that `requester` has made. `self_approval_refusal` is the text of
     /// the refusal if both are the same person.
     fn check_second(&self, requester: &Identity, self_approval_refusal: &str) -> Result<(), ApplyError> {
-        if !self.by().is_second_to(&requester.person()) {
+        if !is_second(self.by(), &requester.person()) {
             return Err(Refusal::Denied(self_approval_refusal.to_owned()).into());
         }
         Ok(second::check_credential(self.state, &self.command.source)??)

@@ -4,18 +4,19 @@
 //! The answers are stored in a ring buffer. A [`RequestRow`] holds the answer to one request. A [`RequestSlot`] says
 //! which request to forget when its position in the ring is reused.
 
+use strongroom_values::digest::Canonical;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+
 use super::{ApplyContext, ApplyError};
 use crate::command::filing::Filing;
 use crate::command::requests::{REQUESTS_MAX, RequestRow, RequestSlot};
-use crate::command::{Action, Reply};
-use crate::keys::KeyState;
-use crate::latest::{Command, Denial, RequestFields};
+use crate::command::{Action, Command, Reply};
+use crate::latest::{Denial, RequestFields};
 use crate::legacy;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::number_key;
 use crate::state::{State, StateError};
-use crate::values::digest::Canonical;
-use crate::values::refusal::Refusal;
 
 /// The domain separator of the request digest, with the version of its layout. Changing it only causes retries that
 /// span the upgrade to be refused.

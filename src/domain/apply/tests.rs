@@ -1,28 +1,30 @@
 //! Tests of the bounds, and of a state with missing rows. The scripts and properties in `domain/tests` cover the
 //! rest.
 
+use strongroom_values::ids::{KeyId, Role};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::limits::TEXT_MAX_BYTES;
+use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use super::*;
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::disclosure::DENIALS_PER_HOUR_MAX;
-use crate::audit::AuditEvent;
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::requests::REQUESTS_MAX;
 use crate::command::{ConfirmKey, Contact, Escrow, ImportOutcome, Reveal, SetPolicy, UploadOutcome};
 use crate::keys::lookup::FIND_ROWS_MAX;
 use crate::keys::rotation::all_keys_of;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineKey, OlderKey};
-use crate::machines::inventory::{Description, ImportedMachine};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
 use crate::machines::reported::MachineReport;
-use crate::machines::reported::facts::TEXT_MAX_BYTES;
 use crate::machines::reported::history::CHANGES_MAX;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::reports::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, Query};
 use crate::state::features::FeatureLevel;
+use crate::state::growth::Grown;
 use crate::state::{Row as _, Table};
-use crate::testing::{TestReplica, command, escrow, machine, report, reveal};
-use crate::values::ids::{KeyId, Role};
-use crate::values::tally::DAY_MS;
+use crate::testing::{TestReplica, apply, command, escrow, machine, report, reveal};
 
 /// An escrow that names a user of the machine.
 fn seen(user: String) -> Action {
@@ -60,6 +62,7 @@ fn looked_at(replica: &TestReplica) -> usize {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn a_machine_that_rotates_for_years_always_has_room_and_no_escrow_looks_at_what_it_left_behind() {
     let mut replica = TestReplica::new(FeatureLevel::MACHINES);
     let rotations = KEYS_PER_MACHINE_MAX as u128 + 50;
@@ -155,6 +158,7 @@ fn a_brief_search_finds_what_a_search_finds_or_says_that_it_would_take_longer() 
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn the_oldest_remembered_request_is_forgotten_and_the_others_are_not() {
     let mut replica = TestReplica::new(FeatureLevel::FIRST);
     replica.apply(Role::Importer, Action::Escrow(escrow(1)));
@@ -334,8 +338,12 @@ fn a_reveal_for_which_too_many_wait_already_is_on_record_as_denied() {
         "{reply:?}"
     );
     let newest = lookup::heads(&replica.state).unwrap().audit.sequence;
-    let record = lookup::audit(&replica.state, newest - 1, 1).unwrap().remove(0);
-    assert!(matches!(record.event, AuditEvent::Reveal { denied: Some(_), .. }), "{:?}", record.event);
+    let record = AuditRecord::after(&replica.state, newest - 1, 1).unwrap().remove(0);
+    assert!(
+        matches!(record.event, Grown::Released(AuditEvent::Reveal { denied: Some(_), .. })),
+        "{:?}",
+        record.event
+    );
 }
 
 #[test]

@@ -9,21 +9,23 @@
 //! the key being withheld.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::LogPosition;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::package_bytes;
+use strongroom_values::tally::DAY_MS;
 
 use super::missing;
 use crate::access::names::speaks_for;
 use crate::cluster::KeyringRecord;
 use crate::command::filing::Filing;
-use crate::command::{Action, Escrow, SalvagedKey};
+use crate::command::{Action, Command, Escrow, SalvagedKey};
+use crate::keys::KeyRecord;
 use crate::keys::sources::SecretRecord;
-use crate::keys::{KeyRecord, KeyState};
-use crate::latest::{AddedAction, Command};
+use crate::latest::AddedAction;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::state::growth::Grown;
-use crate::state::{LogPosition, Rows, StateError};
-use crate::values::sealed::package_bytes;
-use crate::values::tally::DAY_MS;
+use crate::state::{Rows, StateError};
 
 /// The keys found in unapplied commands, and the keyrings that may decrypt them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,6 +185,8 @@ pub fn disputed(state: KeyState) -> KeyState {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_values::ids::{KeyId, RequestId, Role, Timestamp};
+    use strongroom_values::sealed::Fingerprint;
     use uuid::Uuid;
 
     use super::*;
@@ -190,13 +194,11 @@ mod tests {
     use crate::command::filing::Correction;
     use crate::state::features::FeatureLevel;
     use crate::testing::{TestReplica, command, escrow};
-    use crate::values::ids::{KeyId, RequestId, Role, Timestamp};
-    use crate::values::sealed::Fingerprint;
 
     /// The state in which the key of a command is offered to `replica`.
     fn offered(replica: &TestReplica, role: Role, action: Action) -> Option<KeyState> {
         let mut found = Unapplied::default();
-        found.add(LogPosition::default(), &command(99, role, action));
+        found.collect(LogPosition::default(), &command(99, role, action));
         found.keys[0].judged(&replica.state).unwrap().map(|found| found.key.state)
     }
 

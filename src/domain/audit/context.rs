@@ -1,14 +1,15 @@
 //! What earlier records say about a record: who approved a reveal, and which policy a change replaced.
 
+use strongroom_values::ids::{Identity, RequestId};
+
 use super::AuditEvent;
-use super::latest::{AuditRecord, Event};
+use super::latest::Event;
 use super::query::{Filter, PAGE_RECORDS_MAX, Window};
+use crate::audit::AuditRecord;
 use crate::compliance::latest::CompliancePolicy;
 use crate::policy::latest::Policy;
-pub use crate::released::audit::approver;
 use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Identity, RequestId};
 
 /// Stands for the approver of a reveal if the record of the approval was not found.
 pub const APPROVER_UNKNOWN: &str = "unknown";
@@ -130,7 +131,7 @@ mod tests {
     fn approver_of_last(events: &[AuditEvent]) -> Option<String> {
         let (mut rows, records) = (Memory::new(), chain(events));
         records.iter().for_each(|record| rows.put(record));
-        approver(&rows, &records[records.len() - 1]).expect("memory")
+        approver_of(&rows, &records[records.len() - 1]).expect("memory")
     }
 
     #[test]
@@ -161,7 +162,7 @@ mod tests {
     #[test]
     fn a_version_is_found_only_in_its_own_policy() {
         let records = chain(&every_event());
-        let find = |is_of_compliance, number| PolicyVersion { is_of_compliance, number }.find_in(&records);
+        let find = |is_of_compliance, number| PolicyVersion { is_of_compliance, number }.find_among(&records);
         assert_eq!(CompliancePolicy::stored(&find(true, 2).unwrap()).unwrap().grace_days, 7);
         assert_eq!((find(false, 2), find(true, 4)), (None, None));
         assert_eq!(find(false, 0).unwrap(), Policy::default().to_json());

@@ -6,19 +6,20 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{MachineId, RequestId, Timestamp, UserName};
 
-use super::latest::AuditRecord;
+use super::AuditEvent;
 use super::lookup::heads;
-use super::{AuditEvent, ChainHead};
 use crate::access::records::assignments::Assignment;
 use crate::access::records::releases::recorded_since;
 use crate::access::{MachineAccess, lookup};
+use crate::audit::AuditRecord;
 use crate::legacy;
 use crate::machines::UserMachine;
 use crate::state::growth::AddedRow;
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp, UserName};
 
 /// Most machines of a name that are read.
 const MACHINES_READ_MAX: usize = 256;

@@ -1,21 +1,19 @@
 //! The records of the audit trail.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{
+    ClusterId, DeviceId, EnrolmentKeyId, Identity, JournalPlace, KeyId, LogPosition, MachineId, NodeId,
+    RequestId, Role, Timestamp, UserName,
+};
+use strongroom_values::key_state::KeyState;
 
-use super::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
+use super::journal::{DegradedAsk, DegradedDecision, DegradedReveal};
 use crate::access::credentials::enrolment::EnrolmentScope;
 use crate::access::credentials::invitations::Invitee;
 use crate::access::credentials::source::SignInWay;
 use crate::access::records::life::RetiredBy;
 use crate::compliance::ExemptionRuling;
-use crate::keys::KeyState;
-pub use crate::released::audit::AuditRecord;
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
-use crate::values::ids::{
-    ClusterId, DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp,
-    UserName,
-};
 
 /// What an audit record is about.
 ///

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strongroom_values::ids::{Invalid, Timestamp};
+use strongroom_values::tally::DAY_MS;
 
 use super::AuditEvent;
 use super::context::approver_of;
 use super::facts::AnsweredBy;
 use super::kind::EventKind;
-use super::latest::AuditRecord;
+use crate::audit::AuditRecord;
 use crate::compliance::Exemption;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, Timestamp};
-use crate::values::tally::DAY_MS;
 
 /// The length of a period without a given beginning.
 pub const PERIOD_DAYS_DEFAULT: u64 = 90;
@@ -256,7 +256,7 @@ mod tests {
         let (mut rows, records, mut period) =
             (Memory::new(), chain(&every_event()), PeriodRecords::default());
         records.iter().for_each(|record| rows.put(record));
-        records.iter().for_each(|record| period.add(&rows, record, None).unwrap());
+        records.iter().for_each(|record| period.include(&rows, record, None).unwrap());
         let numbers = |list: &BoundedList<ListedRecord>| -> Vec<u64> {
             list.entries.iter().map(|entry| entry.record["seq"].as_u64().unwrap()).collect()
         };

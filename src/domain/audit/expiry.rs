@@ -9,16 +9,17 @@
 
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::tally::DAY_MS;
 
-use super::latest::{AuditRecord, Event};
+use super::latest::Event;
 use super::query::{Window, last_before};
-use super::{AuditEvent, ChainHead, line, lookup};
+use super::{AuditEvent, lookup};
+use crate::audit::AuditRecord;
 use crate::policy;
-pub use crate::released::audit::due;
 use crate::state::rows::{ONLY_ROW, number_key, row};
 use crate::state::{Rows, StateError};
-use crate::values::ids::Timestamp;
-use crate::values::tally::DAY_MS;
 
 /// Days in which nothing expires after the period was shortened, so that a mistake can be taken back.
 pub const GRACE_DAYS: u64 = 7;
@@ -79,15 +80,6 @@ pub fn last_due<S: Rows>(rows: &S, now: Timestamp) -> Result<Option<(AuditRecord
         Some(last) if last > window.after => Ok(Some((rows.required(&number_key(last))?, days))),
         _ => Ok(None),
     }
-}
-
-/// The last expired record that a line of an export names, if it is a genuine record of an expiry.
-pub fn last_expired_in(text: &str) -> Option<ChainHead> {
-    // Saves parsing all other lines.
-    if !text.contains(r#""event":"audit-expired""#) {
-        return None;
-    }
-    last_expired(&line::read(text).ok().filter(|(record, _)| record.line() == text)?.0.event)
 }
 
 fn last_expired(event: &Event) -> Option<ChainHead> {

@@ -1,11 +1,12 @@
 //! What an audit record says about machines, keys, users and its outcome, whatever its event.
 
+use strongroom_values::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
+use strongroom_values::named;
+
 use super::AuditEvent;
 use crate::access::credentials::enrolment::EnrolmentScope;
 use crate::access::credentials::source::Source;
 use crate::compliance::ExemptionRuling;
-use crate::values::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
-use crate::values::named::named;
 
 /// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

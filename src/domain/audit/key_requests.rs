@@ -5,17 +5,18 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
+use strongroom_values::named;
+use strongroom_values::order::Order as _;
+use strongroom_values::tally::DAY_MS;
+
 use super::journal::approvals::open_approvals;
 use super::journal::{DegradedDecision, DegradedReveal, JournalEntry, JournalEvent};
-use super::latest::AuditRecord;
 use super::query::{Filter, Window};
 use super::{AuditEvent, lookup};
 use crate::access::approvals::reveal::Approval;
-use crate::order::Order as _;
+use crate::audit::AuditRecord;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
-use crate::values::named::named;
-use crate::values::tally::DAY_MS;
 use crate::{access, policy};
 
 /// Most audit records that are read. Older requests are only in the audit trail.

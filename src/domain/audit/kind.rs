@@ -1,7 +1,8 @@
 //! The kinds of events that auditors ask for. Every event has exactly one.
 
+use strongroom_values::named;
+
 use super::AuditEvent;
-use crate::values::named::named;
 
 /// A kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

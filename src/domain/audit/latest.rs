@@ -1,11 +1,13 @@
 //! An audit record, whose event may be of a release after 0.2.0.
 
 use serde::{Deserialize, Serialize};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{Identity, LogPosition, RequestId, Timestamp};
 
+use super::AuditEvent;
 use super::facts::{AuditOutcome, Facts};
 use super::kind::EventKind;
 use super::lookup::AUDIT_PAGE_MAX;
-use super::{AuditEvent, ChainHead};
 use crate::access::approvals::request::Listed;
 use crate::access::credentials::source::Source;
 use crate::access::disclosure::DenialCause;
@@ -13,8 +15,7 @@ use crate::access::records::denial::Denial;
 use crate::compliance::latest::RecoveryCause;
 use crate::state::growth::{AddedRow, Grown};
 use crate::state::rows::{number_key, row};
-use crate::state::{LogPosition, Rows, StateError, Table};
-use crate::values::ids::{Identity, RequestId, Timestamp};
+use crate::state::{Rows, StateError, Table};
 
 /// One link of the audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +46,7 @@ pub enum AddedEvent {
     /// A member has new addresses or a new zone.
     NodeMoved {
         /// The member.
-        node: crate::values::ids::NodeId,
+        node: strongroom_values::ids::NodeId,
         /// Host and port of its peer service.
         peer_address: String,
         /// Host and port of its API.
@@ -60,7 +61,7 @@ pub enum AddedEvent {
         /// Whom or what it is about.
         about: String,
         /// Its machine, if it has one.
-        machine: Option<crate::values::ids::MachineId>,
+        machine: Option<strongroom_values::ids::MachineId>,
         /// When it was first made, as its source says.
         made_at: Timestamp,
         /// Who made it, as its source says.
@@ -71,7 +72,7 @@ pub enum AddedEvent {
     /// A machine was recovered soon after its agent had changed it, or twice in a week.
     UnusualRecovery {
         /// The machine.
-        machine: crate::values::ids::MachineId,
+        machine: strongroom_values::ids::MachineId,
         /// Which of the two.
         cause: RecoveryCause,
         /// When the first key of this recovery was shown.
@@ -82,7 +83,7 @@ pub enum AddedEvent {
     /// An agent has changed how a drive is protected or unlocked, as by a new passphrase or PIN.
     DriveChanged {
         /// Its machine.
-        machine: crate::values::ids::MachineId,
+        machine: strongroom_values::ids::MachineId,
         /// When it did that.
         changed_at: Timestamp,
     },
@@ -132,7 +133,7 @@ pub enum AddedEvent {
     /// An import has called the account of a person disabled or expired, or enabled again.
     AccountSwitched {
         /// Its first name in that import.
-        name: crate::values::ids::UserName,
+        name: strongroom_values::ids::UserName,
         /// Its new state.
         is_enabled: bool,
     },
@@ -140,7 +141,7 @@ pub enum AddedEvent {
     #[cfg(test)]
     ExampleNoted {
         /// Any machine.
-        machine: crate::values::ids::MachineId,
+        machine: strongroom_values::ids::MachineId,
     },
 }
 
@@ -182,6 +183,17 @@ impl AuditRecord {
         }
         let denial = AuditFields::read(rows, &number_key(self.sequence))?.and_then(|fields| fields.denial);
         Ok(denial.map_or_else(|| self.cause_in_text(), Denial::cause))
+    }
+
+    /// The cause of a denied reveal that was stored without its rule.
+    fn cause_in_text(&self) -> Option<DenialCause> {
+        match self.event.released()? {
+            AuditEvent::Reveal { denied, .. } => DenialCause::of(denied.as_ref()?),
+            AuditEvent::RevealReconciled { reveal, .. } => {
+                DenialCause::of(&reveal.denied.as_ref()?.to_string())
+            }
+            _ => None,
+        }
     }
 }
 

@@ -1,76 +1,26 @@
-//! An audit record as a line of an export: a JSON object with everything that is hashed, and the hash.
-//!
-//! The names are a contract with programs that read exports. A line is genuine only if it is, byte for byte,
-//! what its record is written as. So nothing in it can be changed, doubled or added, not even fields that
-//! only repeat others (`outcome`).
-//!
-//! The hash is the last field. For events after version 0.1.0 it is the SHA-256 of the text before that field. A
-//! program can then check a record whose event, fields or values it does not know: see [`link`].
+//! An audit record as a [line of an export](strongroom_trail::record), and back.
 
-use std::collections::BTreeMap;
-
-use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strongroom_trail::line::{Link, RECORD_TYPE};
+use strongroom_trail::record::{self, Fields, RecordLine, Recorded, parse_hash};
+use strongroom_values::ids::{Invalid, LogPosition, RequestId};
+use strongroom_values::json;
 
-use super::latest::{AddedEvent, AuditRecord, Event};
+use super::latest::{AddedEvent, Event};
 use crate::access::approvals::request::Listed;
 use crate::access::credentials::source::{Source, Subject};
-pub use crate::released::audit::{StatedRecord, parse, render};
-use crate::state::LogPosition;
-use crate::values::ids::{Identity, Invalid, RequestId};
-use crate::values::json;
+use crate::audit::AuditRecord;
 
-/// Longest line, in bytes: tens of times the length of a reveal with the longest reason.
-pub const LINE_MAX_BYTES: usize = 256 * 1024;
-/// Enough for most lines, so that their buffer need not grow.
-const USUAL_LINE_BYTES: usize = 1_024;
-/// The `type` of a record among the lines of an export.
-pub const RECORD_TYPE: &str = "record";
 /// The name of [`AddedEvent::UsersImported`] in a line.
 const USERS_IMPORTED: &str = "users-imported";
-/// The text between the other fields of a line and the digits of its hash.
-const HASH_FIELD: &str = ",\"hash\":\"";
-
-/// The fields of a line, in the order in which they are written.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RecordLine<D = BTreeMap<String, Value>> {
-    r#type: String,
-    seq: u64,
-    time: String,
-    event: String,
-    outcome: String,
-    source: String,
-    /// The caller, the node that received the request, and the network address.
-    actor: Identity,
-    node: u64,
-    address: String,
-    /// The caller's account at the identity provider.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    subject: Option<Subject>,
-    /// When it was decided, if that was before it was recorded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    decided_at: Option<String>,
-    /// Who recorded it, if not the caller.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    recorded: Option<Recorded>,
-    term: u64,
-    index: u64,
-    /// The fields of the event, by name.
-    details: D,
-    previous_hash: String,
-    /// Added by [`with_hash`], because it may depend on the text of all other fields.
-    #[serde(skip_serializing)]
-    hash: String,
-}
 
 /// The fields of an event, in alphabetical order.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Details<'a> {
-    Sorted(BTreeMap<String, Value>),
+    Sorted(Fields),
     /// The fields of this event, and those within them, are declared in alphabetical order. It is the most common and the longest
     /// event, so it is written without a copy.
     UsersImported {
@@ -79,53 +29,30 @@ enum Details<'a> {
     },
 }
 
-/// The fields that the lines of all releases have, and that tie a record to the chain.
-#[derive(Deserialize)]
-struct LinkFields {
-    r#type: String,
-    seq: u64,
-    previous_hash: String,
-    hash: String,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Recorded {
-    address: String,
-    by: Identity,
-    node: u64,
-}
-
-/// The place of a record in the chain, as read from a line.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Link {
-    /// The number of the record.
-    pub sequence: u64,
-    /// The hash of the record before it.
-    pub previous: [u8; 32],
-    /// The hash in the line.
-    pub hash: [u8; 32],
-    /// Whether that hash covers everything in the line.
-    pub genuine: bool,
+impl record::Details for Details<'_> {
+    fn fields(&self) -> Option<&Fields> {
+        if let Self::Sorted(fields) = self { Some(fields) } else { None }
+    }
 }
 
 impl AuditRecord {
     /// Its line, without the line end.
     pub fn line(&self) -> String {
-        with_hash(&text_before_hash(self), &self.hash())
+        fields_of(self).render()
+    }
+
+    /// Its SHA-256 hash, which covers the hash of the record before it.
+    pub fn hash(&self) -> [u8; 32] {
+        fields_of(self).true_hash()
+    }
+
+    /// Its place in the chain.
+    pub(crate) fn link(&self) -> Link {
+        Link { sequence: self.sequence, previous: self.previous, hash: self.hash(), genuine: true }
     }
 }
 
-/// The hash of a record whose event came after version 0.1.0.
-pub(super) fn hash_of_text(record: &AuditRecord) -> [u8; 32] {
-    sha256(&text_before_hash(record))
-}
-
-fn with_hash(text: &str, hash: &[u8; 32]) -> String {
-    format!("{text}{HASH_FIELD}{}\"}}", HEXLOWER.encode(hash))
-}
-
-fn text_before_hash(record: &AuditRecord) -> String {
+fn fields_of(record: &AuditRecord) -> RecordLine<Details<'_>> {
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
     let facts = event.facts();
     let (event, details) = match event {
@@ -142,7 +69,7 @@ fn text_before_hash(record: &AuditRecord) -> String {
     let recorded =
         by_another.then(|| Recorded { by: by.clone(), node: source.node, address: source.address.clone() });
     let subject = came_in.subject();
-    let fields = RecordLine {
+    RecordLine {
         r#type: RECORD_TYPE.to_owned(),
         seq: *sequence,
         time: at.to_string(),
@@ -152,7 +79,7 @@ fn text_before_hash(record: &AuditRecord) -> String {
         actor: actor.clone(),
         node: came_in.node,
         address: if subject.is_some() { came_in.network_address() } else { &came_in.address }.to_owned(),
-        subject,
+        subject: subject.map(|subject| subject.0),
         decided_at: facts.decided_at.map(|at| at.to_string()),
         recorded,
         term: position.term,
@@ -160,35 +87,7 @@ fn text_before_hash(record: &AuditRecord) -> String {
         details,
         previous_hash: HEXLOWER.encode(previous),
         hash: String::new(),
-    };
-    let mut text = Vec::with_capacity(USUAL_LINE_BYTES);
-    serde_json::to_writer(&mut text, &fields).expect("text, numbers and maps with text as keys, and no I/O");
-    // The closing brace.
-    text.pop();
-    String::from_utf8(text).expect("JSON is text")
-}
-
-/// Reads the place of a record from a line, also if a later release wrote it.
-///
-/// An unknown event is never taken on trust. Otherwise a forger could hide a reveal by renaming its event.
-///
-/// # Errors
-/// [`Invalid`] if the line holds no record.
-pub fn link(line: &str) -> Result<Link, Invalid> {
-    if let Ok((record, hash)) = read(line)
-        && record.line() == line
-    {
-        return Ok(Link { sequence: record.sequence, previous: record.previous, hash, genuine: true });
     }
-    let fields: LinkFields =
-        serde_json::from_str(line).map_err(|error| json::unreadable("record", &json::fault(&error)))?;
-    if fields.r#type != RECORD_TYPE {
-        return Err(not_one(format!("a line of type {RECORD_TYPE}")));
-    }
-    let (previous, hash) = (hash_of("previous_hash", &fields.previous_hash)?, hash_of("hash", &fields.hash)?);
-    let genuine =
-        line.rsplit_once(HASH_FIELD).is_some_and(|(text, _)| with_hash(text, &sha256(text)) == line);
-    Ok(Link { sequence: fields.seq, previous, hash, genuine })
 }
 
 /// Reads a record and the stated hash from a line. It is genuine if it is the [line](AuditRecord::line) of that record.
@@ -208,35 +107,26 @@ pub fn read(line: &str) -> Result<(AuditRecord, [u8; 32]), Invalid> {
     let came_in = Source { node: fields.node, address: fields.address };
     let (by, source) = match fields.recorded {
         Some(Recorded { by, node, address }) => (by, Source { node, address }),
-        None => (fields.actor, fields.subject.iter().fold(came_in, Source::with_subject)),
+        None => (fields.actor, fields.subject.map(Subject).iter().fold(came_in, Source::with_subject)),
     };
     let record = AuditRecord {
         sequence: fields.seq,
-        previous: hash_of("previous_hash", &fields.previous_hash)?,
+        previous: parse_hash("previous_hash", &fields.previous_hash)?,
         at: fields.time.parse()?,
         by,
         source,
         position: LogPosition { term: fields.term, index: fields.index },
         event,
     };
-    Ok((record, hash_of("hash", &fields.hash)?))
+    Ok((record, parse_hash("hash", &fields.hash)?))
 }
 
 fn not_one(expected: String) -> Invalid {
     Invalid::new("record", expected)
 }
 
-fn sha256(text: &str) -> [u8; 32] {
-    digest(&SHA256, text.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
-}
-
-fn hash_of(field: &str, text: &str) -> Result<[u8; 32], Invalid> {
-    let bytes = HEXLOWER.decode(text.as_bytes()).ok().and_then(|bytes| bytes.try_into().ok());
-    bytes.ok_or_else(|| Invalid::new(field, "64 lower-case hexadecimal digits"))
-}
-
 /// The name of an event, and its fields.
-fn event_parts(event: &Event) -> (String, BTreeMap<String, Value>) {
+fn event_parts(event: &Event) -> (String, Fields) {
     let variant = match event {
         Event::Released(event) => serde_json::to_value(event),
         Event::Added(event) => serde_json::to_value(event),
@@ -247,11 +137,11 @@ fn event_parts(event: &Event) -> (String, BTreeMap<String, Value>) {
             let Value::Object(fields) = fields else { unreachable!("every field of an event has a name") };
             (kebab(&name), fields.into_iter().collect())
         }
-        name => (kebab(name.as_str().unwrap_or_default()), BTreeMap::new()),
+        name => (kebab(name.as_str().unwrap_or_default()), Fields::new()),
     }
 }
 
-fn event_of(name: &str, details: BTreeMap<String, Value>) -> Option<Event> {
+fn event_of(name: &str, details: Fields) -> Option<Event> {
     let variant = camel(name);
     let event = match details.is_empty() {
         true => Value::String(variant),
@@ -284,19 +174,21 @@ pub(crate) fn camel(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_trail::line::link;
+    use strongroom_values::ids::Timestamp;
+
     use super::*;
     use crate::access::approvals::request::UserChange;
+    use crate::audit::AuditEvent;
     use crate::audit::tests::{chain, every_event, reveal};
-    use crate::audit::{AuditEvent, record_hash};
-    use crate::values::ids::Timestamp;
 
     #[test]
     fn a_stamp_beyond_the_calendar_comes_back() {
         let mut record = chain(&[AuditEvent::ClusterInitialized]).remove(0);
         for at in [0, 1, 253_402_300_799_999, 253_402_300_800_000, u64::MAX] {
             record.at = Timestamp(at);
-            let stated = parse(&render(&record)).unwrap();
-            assert!(stated.genuine && stated.record.at == Timestamp(at), "{at}");
+            assert!(link(&record.line()).unwrap().genuine, "{at}");
+            assert_eq!(read(&record.line()).unwrap().0, record);
         }
     }
 
@@ -326,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_line_that_is_written_otherwise_is_not_genuine() {
-        let line = render(&chain(&[reveal(Some("no"))])[0]);
+        let line = chain(&[reveal(Some("no"))])[0].line();
         let other = [
             line.replace("\"outcome\":\"denied\"", "\"outcome\":\"allowed\""),
             line.replace("\"source\":\"quorum\"", "\"source\":\"degraded\""),
@@ -338,15 +230,17 @@ mod tests {
         ];
         for other in other {
             assert_ne!(other, line);
-            assert!(!parse(&other).unwrap().genuine, "{other}");
+            assert!(!link(&other).unwrap().genuine, "{other}");
         }
     }
 
     #[test]
     fn the_line_of_a_decision_without_a_quorum_has_the_caller_and_the_node_that_recorded_it() {
         let records = chain(&every_event());
-        let alone = records.iter().find(|record| matches!(record.event, AuditEvent::RevealReconciled { .. }));
-        let line = render(alone.unwrap());
+        let alone = records
+            .iter()
+            .find(|record| matches!(record.event.released(), Some(AuditEvent::RevealReconciled { .. })));
+        let line = alone.unwrap().line();
         let said: Value = serde_json::from_str(&line).unwrap();
         assert_eq!(said["actor"], "spiffe://acme/officer/olga");
         assert_eq!((&said["node"], &said["decided_at"]), (&3.into(), &"1970-01-01T00:00:00.005Z".into()));
@@ -366,63 +260,17 @@ mod tests {
             ),
         ] {
             assert_ne!(other, line);
-            let stated = parse(&other).unwrap();
-            assert!(!stated.genuine || record_hash(&stated.record) != stated.hash, "{other}");
+            assert!(!link(&other).unwrap().genuine, "{other}");
         }
-        let plain = render(&records[0]);
+        let plain = records[0].line();
         let added = plain.replace("\"term\"", "\"recorded\":{\"address\":\"192.0.2.7:4000\",\"by\":\"spiffe://acme/helpdesk/desk1\",\"node\":1},\"term\"");
         assert_ne!(added, plain);
-        assert!(!parse(&added).unwrap().genuine);
-    }
-
-    /// A line as a later release might write it. The hash was computed with `sha256sum`.
-    const LATER: &str = concat!(
-        r#"{"type":"record","seq":7,"event":"machine-sold","actor":"spiffe://acme/king/zoë","subject":"s1","#,
-        r#""details":{"price":1.50,"hash":"none"},"#,
-        r#""previous_hash":"0101010101010101010101010101010101010101010101010101010101010101","#,
-        r#""hash":"de534fa5e15ba54e41461b9a2b06055116e8b7c7c77de97bb48a28f52467ba72"}"#
-    );
-
-    #[test]
-    fn a_record_with_an_unknown_event_role_and_field_has_its_place_in_the_chain() {
-        parse(LATER).expect_err("this release does not know it");
-        let Link { sequence, previous, hash, genuine } = link(LATER).unwrap();
-        assert_eq!((sequence, previous, genuine), (7, [1; 32], true));
-        assert!(LATER.contains(&HEXLOWER.encode(&hash)));
-    }
-
-    #[test]
-    fn no_byte_of_an_unknown_record_can_be_changed_or_added() {
-        let is_genuine = |bytes: &[u8]| link(&String::from_utf8_lossy(bytes)).is_ok_and(|link| link.genuine);
-        for at in 0..LATER.len() {
-            let (mut changed, mut longer) = (LATER.as_bytes().to_vec(), LATER.as_bytes().to_vec());
-            changed[at] ^= 1;
-            longer.insert(at + 1, b' ');
-            assert!(!is_genuine(&changed) && !is_genuine(&longer), "byte {at}");
-        }
-        assert!(!is_genuine(format!("{},\"note\":1}}", &LATER[..LATER.len() - 1]).as_bytes()));
-    }
-
-    #[test]
-    fn a_reveal_cannot_be_hidden_as_an_unknown_event() {
-        let line = render(&chain(&[reveal(None)])[0]);
-        assert!(link(&line).unwrap().genuine);
-        assert!(!link(&line.replace("\"reveal\"", "\"machine-sold\"")).unwrap().genuine);
-    }
-
-    #[test]
-    fn a_record_that_is_hashed_as_text_is_checked_without_knowing_its_event() {
-        for record in chain(&every_event()) {
-            let record = record.to_latest();
-            let hash = hash_of_text(&record);
-            let expected = Link { sequence: record.sequence, previous: record.previous, hash, genuine: true };
-            assert_eq!(link(&with_hash(&text_before_hash(&record), &hash)), Ok(expected));
-        }
+        assert!(!link(&added).unwrap().genuine);
     }
 
     #[test]
     fn a_line_without_a_record_is_refused() {
-        let line = render(&chain(&[reveal(Some("no"))])[0]);
+        let line = chain(&[reveal(Some("no"))])[0].line();
         for bad in [
             String::new(),
             "{}".to_owned(),
@@ -435,7 +283,7 @@ mod tests {
             line.replace("spiffe://acme/helpdesk", "spiffe://acme/king"),
         ] {
             assert_ne!(bad, line);
-            parse(&bad).expect_err(&bad);
+            read(&bad).expect_err(&bad);
         }
     }
 }

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::JournalPlace;
+
+use super::Heads;
 use super::expiry::AuditExpiry;
-use super::journal::{JournalEntry, JournalPlace, ReconciledEntry};
-use super::latest::AuditRecord;
-use super::{ChainHead, Heads};
+use super::journal::{JournalEntry, ReconciledEntry};
+use crate::audit::AuditRecord;
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{Rows, StateError};
 

@@ -4,13 +4,11 @@
 //! | file | contents |
 //! |---|---|
 //! | [`event`] | the records |
-//! | [`hash`] | the hash of a record, which must never change |
 //! | [`facts`] | what each event says of machines, keys, users and outcome, for filters and exports |
 //! | [`kind`] | the kinds of events that auditors ask for |
 //! | [`context`] | the approver of a reveal, and the policy before a change |
 //! | [`evidence`] | the counts and lists of a report for a period |
-//! | [`line`](mod@line) | a record as a line of an export |
-//! | [`check`] | checks an export line by line |
+//! | [`line`](mod@line) | a record as a line of an export, and its hash |
 //! | [`expiry`] | where the trail begins once old records have expired |
 //! | [`query`] | reads the trail in pages |
 //! | `whereabouts` | the machines that the key of a reveal has belonged to |
@@ -19,14 +17,12 @@
 //! | [`key_requests`] | recent requests for keys, and what became of them |
 //! | [`notify`] | how far each receiver of notifications has come in the trail |
 
-pub mod check;
 pub mod context;
 pub mod earlier_releases;
 pub mod event;
 pub mod evidence;
 pub mod expiry;
 pub mod facts;
-pub mod hash;
 pub mod journal;
 pub mod key_requests;
 pub mod kind;
@@ -37,47 +33,43 @@ pub mod notify;
 pub mod query;
 pub(crate) mod whereabouts;
 
-use std::fmt;
-
-pub use self::event::{AuditEvent, AuditRecord};
-pub use self::hash::record_hash;
 use serde::{Deserialize, Serialize};
+use strongroom_trail::line::Link;
+use strongroom_trail::{BrokenChain, ChainHead, StoredTrail};
+use strongroom_values::ids::Timestamp;
 
-pub use crate::released::audit::follow;
+pub use self::event::AuditEvent;
+pub use self::latest::AuditRecord;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
-use crate::values::ids::Timestamp;
 
-/// The newest record of a chain, or of a part of it. All zeros before the first record.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChainHead {
-    /// Its sequence; 0 if there is none yet.
-    pub sequence: u64,
-    /// Its hash.
-    pub hash: [u8; 32],
+/// Follows `records` from the head `from` and returns the head they lead to. A long chain can be followed in
+/// parts. A change or loss of the last record shows only if the head was stored elsewhere.
+///
+/// # Errors
+/// [`BrokenChain`] at the first record that does not follow the one before it.
+pub fn follow(records: &[AuditRecord], from: ChainHead) -> Result<ChainHead, BrokenChain> {
+    records.iter().try_fold(from, |head, record| head.follow(&record.link()))
 }
 
-impl fmt::Debug for ChainHead {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ChainHead({}, {})", self.sequence, data_encoding::HEXLOWER.encode(&self.hash))
+/// The records in the rows of a replica.
+struct StoredRecords<'a, S>(&'a S);
+
+impl<S: Rows> StoredTrail for StoredRecords<'_, S> {
+    type Error = StateError;
+
+    fn links_after(&self, sequence: u64) -> Result<Vec<Link>, StateError> {
+        let page = AuditRecord::after(self.0, sequence, lookup::AUDIT_PAGE_MAX)?;
+        Ok(page.iter().map(AuditRecord::link).collect())
+    }
+
+    fn head(&self) -> Result<ChainHead, StateError> {
+        Ok(lookup::heads(self.0)?.audit)
     }
 }
 
-/// The record at which a chain does not hold.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the audit chain is broken at record {0}")]
-pub struct BrokenChain(pub u64);
-
-impl latest::AuditRecord {
-    /// The head of the chain if this record comes after `head`.
-    pub(crate) fn follow(&self, head: ChainHead) -> Result<ChainHead, BrokenChain> {
-        let follows = self.sequence == head.sequence + 1 && self.previous == head.hash;
-        if follows { Ok(self.head()) } else { Err(BrokenChain(head.sequence + 1)) }
-    }
-}
-
-/// Follows the next page of stored records after `from`. At the end of the chain the head stays the same. If
-/// `from` has expired, this returns the last expired record, provided that the trail has a record of that.
+/// As [`strongroom_trail::follow_stored`], for the rows of a replica. If `from` has expired, this returns the last
+/// expired record, provided that the trail has a record of that.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -89,13 +81,7 @@ pub fn follow_stored<S: Rows>(
     if from.sequence < expiry.last.sequence {
         return Ok(if expiry.has_evidence(rows)? { Ok(expiry.last) } else { Err(BrokenChain(1)) });
     }
-    let page = latest::AuditRecord::after(rows, from.sequence, lookup::AUDIT_PAGE_MAX)?;
-    let is_cut = page.is_empty() && lookup::heads(rows)?.audit != from;
-    Ok(if is_cut {
-        Err(BrokenChain(from.sequence))
-    } else {
-        page.iter().try_fold(from, |head, record| record.follow(head))
-    })
+    strongroom_trail::follow_stored(&StoredRecords(rows), from)
 }
 
 /// The values that move with every entry: one row.

@@ -4,13 +4,13 @@
 //! a new leader continues where the last one stopped.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Invalid, Timestamp};
 
 use super::AuditEvent;
 use super::latest::AddedEvent;
 use super::line::camel;
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, Timestamp};
 
 /// Most receivers of a cluster.
 pub const RECEIVERS_MAX: usize = 64;

@@ -4,18 +4,19 @@
 //! between them. The oldest records can expire meanwhile: see [`Window::is_overtaken`].
 
 use memchr::memmem;
+use strongroom_values::ids::{Identity, MachineId, Timestamp, UserName};
+use strongroom_values::typed::lower;
 
 use super::facts::{AnsweredBy, AuditOutcome};
 use super::kind::EventKind;
-use super::latest::{AddedEvent, AuditRecord, Event};
+use super::latest::{AddedEvent, Event};
 use super::whereabouts::machines_of_key;
 use super::{AuditEvent, lookup};
+use crate::audit::AuditRecord;
 use crate::keys::prefix::KeyIdPrefix;
 use crate::state::growth::Undecoded;
 use crate::state::rows::number_key;
 use crate::state::{Row, Rows, StateError, Table};
-use crate::values::ids::{Identity, MachineId, Timestamp, UserName};
-use crate::values::typed::lower;
 
 /// Most records read for one page.
 pub const PAGE_RECORDS_MAX: u64 = 256;
@@ -277,11 +278,12 @@ pub(super) fn last_before<S: Rows>(
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use strongroom_trail::ChainHead;
 
     use super::*;
     use crate::access::approvals::request::{Listed, UserChange};
     use crate::audit::tests::{chain, events, every_event, record_of, reveal};
-    use crate::audit::{AuditEvent, AuditRecord, ChainHead};
+    use crate::audit::{AuditEvent, AuditRecord};
     use crate::state::State as _;
     use crate::state::memory::Memory;
 
@@ -301,7 +303,7 @@ mod tests {
     fn read(rows: &Memory, mut window: Window, filter: &Filter, newest_first: bool) -> Vec<AuditRecord> {
         let mut all = Vec::new();
         while !window.is_empty() {
-            all.extend(window.next_page(rows, filter, newest_first).unwrap());
+            all.extend(window.next_records(rows, filter, newest_first).unwrap());
         }
         all
     }
@@ -316,7 +318,7 @@ mod tests {
             let whole = Window { after, to: records.len() as u64 };
             let filter = Filter { since: since.map(Timestamp), until: until.map(Timestamp), ..Filter::default() };
             let mut expected: Vec<AuditRecord> =
-                records.iter().filter(|record| record.sequence > after && filter.matches(record)).cloned().collect();
+                records.iter().filter(|record| record.sequence > after && filter.selects(record)).cloned().collect();
             if newest_first {
                 expected.reverse();
             }
@@ -332,7 +334,7 @@ mod tests {
             rows.delete::<AuditRecord>(&number_key(records.remove(hole).sequence));
             let filter = Filter { since: Some(Timestamp(since)), ..Filter::default() };
             let window = Window { after: 0, to: records.len() as u64 + 1 }.within(&rows, &filter).unwrap();
-            records.retain(|record| filter.matches(record));
+            records.retain(|record| filter.selects(record));
             prop_assert_eq!(read(&rows, window, &filter, false), records);
         }
     }
@@ -380,7 +382,7 @@ mod tests {
             let is_found = |list: [(&str, &str); 2]| {
                 let event = AddedEvent::UsersImported { import: None, machines: list.map(listed).into() };
                 let released = record_of(&mut ChainHead::default(), AuditEvent::ClusterInitialized);
-                let record = released.to_latest().with_event(Event::Added(event));
+                let record = released.with_event(Event::Added(event));
                 let config = bincode::config::standard();
                 let bytes = bincode::serde::encode_to_vec(&record, config).unwrap();
                 let (stored, _): (StoredRecord, _) =
@@ -403,7 +405,7 @@ mod tests {
             let mut sizes = Vec::new();
             let mut numbers = Vec::new();
             while !window.is_empty() {
-                let page = window.next_page(&rows, &Filter::default(), newest_first).unwrap();
+                let page = window.next_records(&rows, &Filter::default(), newest_first).unwrap();
                 sizes.push(page.len());
                 numbers.extend(page.iter().map(|record| record.sequence));
             }
@@ -422,7 +424,7 @@ mod tests {
         let (_, records) =
             trail(&[conflict, reveal(Some("no")), reveal(None), AuditEvent::ClusterInitialized]);
         let found = |filter: Filter| -> Vec<u64> {
-            records.iter().filter(|record| filter.matches(record)).map(|record| record.sequence).collect()
+            records.iter().filter(|record| filter.selects(record)).map(|record| record.sequence).collect()
         };
         const NONE: [u64; 0] = [];
         let all = || Filter::default();
@@ -447,7 +449,7 @@ mod tests {
     #[test]
     fn kinds_select_and_parts_of_names_match_only_on_request() {
         let (_, records) = trail(&[reveal(Some("no")), reveal(None), AuditEvent::ClusterInitialized]);
-        let count = |filter: &Filter| records.iter().filter(|record| filter.matches(record)).count();
+        let count = |filter: &Filter| records.iter().filter(|record| filter.selects(record)).count();
         let all = Filter::default;
         assert_eq!(count(&Filter { kinds: vec![EventKind::KeysShown], ..all() }), 1);
         assert_eq!(count(&Filter { kinds: vec![EventKind::KeysDenied, EventKind::Cluster], ..all() }), 2);
@@ -470,7 +472,10 @@ mod tests {
         let found = |filter: &Filter| -> Vec<AuditEvent> {
             let record = |event| record_of(&mut ChainHead::default(), event);
             let records = every_event().into_iter().map(record);
-            records.filter(|record| filter.matches(record)).map(|record| record.event).collect()
+            records
+                .filter(|record| filter.selects(record))
+                .map(|record| record.event.released().unwrap().clone())
+                .collect()
         };
         let machine = found(&Filter { machines: vec!["pc-0001".into()], ..Filter::default() });
         let user = found(&Filter { user: Some(r"corp\user1".parse().unwrap()), ..Filter::default() });
@@ -496,7 +501,7 @@ mod tests {
         let shown = by("spiffe://acme/node/2", event);
         let dora = by("spiffe://acme/self-service/CORP/Dora", AuditEvent::ClusterInitialized);
         let is_found = |record: &AuditRecord, who: &str| {
-            Filter { actor: Some(who.into()), ..Filter::default() }.matches(record)
+            Filter { actor: Some(who.into()), ..Filter::default() }.selects(record)
         };
         for who in ["olga", "Olga", "officer/olga", "spiffe://acme/officer/olga", "node/2"] {
             assert!(is_found(&shown, who), "{who}");

@@ -3,13 +3,14 @@
 //! A record names the machine that had the key at that moment. If reports went by that alone, a person could move a key to their
 //! own computer, look at it, and move it back unseen.
 
+use strongroom_values::ids::{KeyId, MachineId};
+
 use crate::access::names::find_by_name;
 use crate::access::records::key_past::KeyPast;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{KeyId, MachineId};
 use crate::{access, keys};
 
 /// The machines that have or have had the key `id`, which a record places on the machine `named`. One that was renamed or

@@ -1,11 +1,11 @@
 //! What the cluster records about its backups. The files themselves belong to the node's module `backup`.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{ClusterId, NodeId, Timestamp};
 
 use super::{KeyringRecord, NODES_MAX, NodeRecord, lookup};
 use crate::state::rows::{number_key, row};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{ClusterId, NodeId, Timestamp};
 
 /// Most characters that are stored of the reason why a drill failed.
 pub const FAULT_MAX_CHARS: usize = 500;

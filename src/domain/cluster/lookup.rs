@@ -1,9 +1,10 @@
 //! Reads the rows of the cluster. Each function fails only if the storage does.
 
+use strongroom_values::ids::NodeId;
+
 use super::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{Rows, StateError};
-use crate::values::ids::NodeId;
 
 /// The cluster, once it is initialised.
 pub fn cluster<S: Rows>(rows: &S) -> Result<Option<ClusterRecord>, StateError> {

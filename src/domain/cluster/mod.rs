@@ -15,10 +15,10 @@ pub mod recipients;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{ClusterId, ClusterName, KeyId, NodeId, Timestamp};
 use uuid::Uuid;
 
 use crate::state::rows::{ONLY_ROW, number_key, row};
-use crate::values::ids::{ClusterId, ClusterName, KeyId, NodeId, Timestamp};
 
 /// Most nodes registered in the life of a cluster, including those that left.
 pub const NODES_MAX: usize = 1_024;

@@ -1,12 +1,12 @@
 //! The offline recipients: the public keys that the keyring is sealed to beside those of the members.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, Timestamp};
+use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 
 use super::ClusterRecord;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Identity, Timestamp};
-use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
 /// Most offline recipients, counting those that wait for a second officer.
 pub const OFFLINE_RECIPIENTS_MAX: usize = 8;

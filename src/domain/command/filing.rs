@@ -5,12 +5,14 @@
 //! each. Every step leaves a valid state, so the node may stop anywhere, and the caller may repeat the command.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
+use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::sealed_bytes;
 
 use super::{Action, Escrow, ImportedKey, ResealedKey};
-use crate::keys::{KeyRecord, KeyState};
-use crate::machines::inventory::ImportedMachine;
-use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
-use crate::values::sealed::sealed_bytes;
+use crate::keys::KeyRecord;
 
 /// Most keys that one command moves, and most machines or keys that one step of a correction names.
 pub const REFILED_PER_ENTRY_MAX: usize = 64;
@@ -29,34 +31,6 @@ pub enum Filing {
     /// Add the next keys of an older release to the [index of secrets](crate::keys::sources::SecretRecord). After
     /// the keys, store its next released names.
     IndexSecrets,
-}
-
-/// What an import says beside a key or a machine.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RowNotes {
-    /// The row overrules earlier imports.
-    pub overrules: bool,
-    /// Somebody has seen the key.
-    pub is_disclosed: bool,
-    /// The source knows that the key is wrong.
-    pub is_invalid: bool,
-    /// Whether the source has deleted or disabled the machine, if it says so.
-    pub is_retired: Option<bool>,
-    /// What it means if the key is stored under another machine.
-    pub rename: Renaming,
-}
-
-/// Whether a key under another machine means that its computer was renamed. That holds only if the source no longer has
-/// the old name, which is known at the end of the file.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Renaming {
-    /// It is a conflict.
-    #[default]
-    Never,
-    /// The row is refused without any effect, and comes again at the end.
-    Later,
-    /// It is a rename, unless this import has named the other machine too.
-    Now,
 }
 
 /// A correction. Each leaves an audit record, unless it changes nothing. A reason may be empty.

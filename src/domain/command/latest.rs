@@ -3,12 +3,14 @@
 use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::certificates::ListHeading;
+use strongroom_values::ids::{Identity, NodeId, RequestId, Role, Timestamp};
 
 use super::filing::SealedCopy;
 use super::{Action, Reply, Reveal, SalvagedKey};
 use crate::access::approvals::many::{AskMany, RevealMany};
 use crate::access::credentials::latest::{Credential, Source};
-use crate::access::credentials::revocation::{ListHeading, ListPart};
+use crate::access::credentials::revocation::ListPart;
 use crate::access::credentials::source;
 use crate::access::matching::sources::SourceLink;
 use crate::access::people::accounts::ImportedAccount;
@@ -20,7 +22,6 @@ use crate::machines::reported::MachineReport;
 use crate::salvage::LostChange;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::{Grown, WithFields};
-use crate::values::ids::{Identity, NodeId, RequestId, Role, Timestamp};
 
 /// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,7 +90,7 @@ pub enum AddedAction {
     StoreRevokingList(ListHeading, ListPart),
     /// Audits an example of an added event.
     #[cfg(test)]
-    Example(crate::values::ids::MachineId),
+    Example(strongroom_values::ids::MachineId),
 }
 
 /// Where a node runs.
@@ -192,6 +193,12 @@ impl Command {
                 self.action.released(),
                 Some(Action::Enrolment(_) | Action::Invitation(_) | Action::NoteSignIn(_))
             )
+    }
+}
+
+impl<'a> From<&'a Command> for Cow<'a, Command> {
+    fn from(command: &'a Command) -> Self {
+        Self::Borrowed(command)
     }
 }
 

@@ -1,15 +1,16 @@
 //! The feature level that each command needs.
 
-use super::latest::{self, Command};
-use super::{Action, BackupAction};
+use strongroom_values::ids::Role;
+
+use super::{Action, BackupAction, latest};
 use crate::access::credentials::enrolment::EnrolmentAction;
 use crate::access::credentials::latest::Credential;
+use crate::command::Command;
 use crate::compliance::{self, CompliancePolicy};
 use crate::policy;
 use crate::policy::document::Policy;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
-use crate::values::ids::Role;
 
 /// This text is in every policy with [domains](crate::policy::Domains), which older releases cannot read, and
 /// in no other: quotation marks within texts are escaped, and a group named `domains` is a list.

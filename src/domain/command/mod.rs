@@ -1,24 +1,34 @@
 //! Commands: what callers and nodes ask of the replicated state. The answer is a [`Reply`].
 
-pub mod deposit;
 pub mod filing;
 pub mod latest;
 mod level;
+pub mod opened;
 mod reply;
 pub mod requests;
 
+use serde::{Deserialize, Serialize};
+use strongroom_values::certificates::ListHeading;
+use strongroom_values::ids::{
+    ClusterId, ClusterName, Identity, KeyId, LogPosition, MachineId, NodeId, RequestId, Role, Timestamp,
+    UserName, VolumeId,
+};
+use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
+
+use self::filing::{Filing, SealedCopy};
+pub use self::latest::Command;
 pub use self::reply::{
     ApprovalAsked, EscrowAnswer, Escrowed, ImportOutcome, KeyConfirmed, Reply, Revealed, SalvageOutcome,
     UploadOutcome,
 };
-use serde::{Deserialize, Serialize};
-
-use self::filing::{Filing, SealedCopy};
 use crate::access::approvals::reveal;
 use crate::access::changes::AccessAction;
 use crate::access::credentials::enrolment::EnrolmentAction;
 use crate::access::credentials::invitations::InvitationAction;
-use crate::access::credentials::revocation::{ListHeading, ListPart};
+use crate::access::credentials::revocation::ListPart;
 use crate::access::credentials::source;
 use crate::audit::journal::JournalEntry;
 use crate::audit::notify::NotifyAction;
@@ -26,18 +36,9 @@ use crate::cluster::backup::{BackupPoint, DrillOutcome, RestoreCluster};
 use crate::cluster::recipients::RecipientChange;
 use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::compliance::ExemptionRuling;
-use crate::keys::{KeyHistory, KeyRecord, KeyState};
-use crate::machines::inventory::ImportedMachine;
+use crate::keys::{KeyHistory, KeyRecord};
 use crate::machines::reported::MachineReport;
-pub use crate::released::command::Command;
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
-use crate::values::ids::{
-    ClusterId, ClusterName, Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName,
-    VolumeId,
-};
-use crate::values::sealed::{Fingerprint, Sealed};
-use crate::values::secrets::SecretKind;
 
 /// What a command does. This list is closed: later releases add to `latest::AddedAction`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,7 +95,7 @@ pub enum Action {
     /// [`MACHINES_PER_ENTRY_MAX`](crate::apply::MACHINES_PER_ENTRY_MAX).
     ImportMachines(Vec<ImportedMachine>),
     /// Store keys again that the cluster had lost. At most
-    /// [`SALVAGED_PER_ENTRY_MAX`](crate::apply::SALVAGED_PER_ENTRY_MAX).
+    /// [`SALVAGED_PER_ENTRY_MAX`](strongroom_values::limits::SALVAGED_PER_ENTRY_MAX).
     Salvage(Vec<SalvagedKey>),
     /// As [`Action::EscrowMany`], with what the source says beside the keys.
     ImportKeys(Vec<ImportedKey>),

@@ -1,17 +1,16 @@
 //! What apply answers.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{KeyId, LogPosition, MachineId, RequestId, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::sealed::Fingerprint;
 
 use super::filing::SealingRequest;
 use crate::access::disclosure::RepeatLimit;
 use crate::cluster::ResealRecord;
-use crate::keys::KeyState;
 use crate::machines::reported::Merged;
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
-use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp, VolumeId};
-use crate::values::refusal::Refusal;
-use crate::values::sealed::Fingerprint;
 
 /// The answer of apply to a command. It is the same on every replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,13 +1,13 @@
 //! The remembered answers to requests that must not be applied twice.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::RequestId;
 
 use super::Reply;
 use crate::access::records::denial::Denial;
 use crate::state::Table;
 use crate::state::growth::AddedRow;
 use crate::state::rows::{number_key, row};
-use crate::values::ids::RequestId;
 
 /// Most requests remembered. A retry that comes after this many other requests counts as a new one. At a
 /// hundred reveals a minute that takes more than two hours, when no client retries any more.

@@ -1,13 +1,14 @@
 //! The verdict on a machine with several devices: the worst of their reports counts.
 
+use strongroom_values::ids::DeviceId;
+use strongroom_values::words::{FindingKind, ReasonKind, Status};
+
 use super::findings::{Finding, findings_with_errors};
 use super::latest::AgentRecord;
 use super::verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
 use crate::access::MachineAccess;
 use crate::machines::reported::StateAt;
 use crate::machines::reported::facts::DeviceError;
-use crate::machines::reported::words::{FindingKind, ReasonKind, Status};
-use crate::values::ids::DeviceId;
 
 /// The verdict and the findings that reports give. `evidence` has the stored report, whose agent has reported `errors` too.
 pub(crate) fn judge(

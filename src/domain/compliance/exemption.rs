@@ -3,11 +3,11 @@
 //! has the current exemption.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, MachineId, RequestId, Timestamp};
+use strongroom_values::tally::Slots;
 
 use crate::access::disclosure::tallies::DenialTally;
 use crate::state::rows::row;
-use crate::values::ids::{Identity, MachineId, RequestId, Timestamp};
-use crate::values::tally::Slots;
 
 /// The exemption of one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

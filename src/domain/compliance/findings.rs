@@ -4,14 +4,15 @@
 //! Findings do not depend on exemptions: an exempt machine can lose its data, too.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::words::FindingKind;
 
 use super::verdict::{Evidence, is_longer_than};
 use crate::access::MachineAccess;
+use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
-use crate::keys::{KeyRecord, KeyState};
 use crate::machines::reported::facts::DeviceError;
-use crate::machines::reported::words::FindingKind;
-use crate::values::ids::{KeyId, Timestamp, VolumeId};
 
 /// A finding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

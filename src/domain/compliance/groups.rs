@@ -10,13 +10,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::Invalid;
+use strongroom_values::requirements::MayChange;
+use strongroom_values::words::{Cipher, Protector, VolumeKind};
 
-use super::latest::MayChange;
 use super::policy::{CompliancePolicy, asks_for_pin, check_cipher, check_days, check_set};
-use crate::machines::reported::words::{Cipher, Protector, VolumeKind};
 use crate::policy::document::Policy;
 use crate::policy::patterns::{MachinePatterns, PatternTargets, is_of_people};
-use crate::values::ids::Invalid;
 
 /// Most groups with settings of their own.
 pub const GROUPS_MAX: usize = 64;

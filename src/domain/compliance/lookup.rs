@@ -1,12 +1,13 @@
 //! Reads the rows of compliance. Each function fails only if the storage does.
 
+use strongroom_values::ids::MachineId;
+use strongroom_values::tally::Slots;
+
 use super::exemption::ExemptionTally;
 use super::{CompliancePolicy, CompliancePolicyRecord, Exemption};
 use crate::access::disclosure::tallies::DenialTally;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
-use crate::values::tally::Slots;
 
 /// The exemption of a machine, if one was ever asked for.
 pub fn exemption<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<Exemption>, StateError> {

@@ -19,7 +19,7 @@ pub mod groups;
 pub mod latest;
 pub mod lookup;
 pub mod policy;
-mod requirements;
+pub mod requirements;
 pub mod verdict;
 
 pub use self::exemption::{
@@ -27,6 +27,4 @@ pub use self::exemption::{
 };
 pub use self::findings::{Finding, findings};
 pub use self::policy::{CompliancePolicy, CompliancePolicyRecord};
-pub use self::requirements::Requirements;
 pub use self::verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
-pub use crate::machines::reported::words::{FindingKind, ReasonKind, Status};

@@ -6,14 +6,15 @@
 //! written only if they are set.
 
 use serde::{Deserialize, Deserializer, Serialize};
+use strongroom_values::ids::{Identity, Invalid, Timestamp, is_plain};
+use strongroom_values::requirements::DriveSetting;
+use strongroom_values::words::{Cipher, Protector, VolumeKind};
 
 use super::groups::{self, GroupSettings};
 use crate::machines::reported::codes::Code;
-use crate::machines::reported::words::{Cipher, Protector, VolumeKind};
 use crate::state::StateError;
 use crate::state::growth::Document;
 use crate::state::rows::{ONLY_ROW, row};
-use crate::values::ids::{Identity, Invalid, Timestamp, is_plain};
 
 /// Longest policy as JSON, in bytes. The audit record of every change has a copy.
 pub const POLICY_MAX_BYTES: usize = 16 * 1_024;
@@ -55,52 +56,6 @@ pub struct CompliancePolicy {
     /// Settings for groups of machines. A machine gets those of the first group that has it.
     #[serde(deserialize_with = "default_for_null", skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupSettings>,
-}
-
-/// A setting for each kind of drive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct DriveSetting<T> {
-    /// The operating system's drive.
-    pub os: T,
-    /// Other built-in drives.
-    pub fixed: T,
-    /// Removable drives.
-    pub removable: T,
-}
-
-impl<T: Copy> DriveSetting<T> {
-    /// The setting for drives of `kind`.
-    pub fn of(&self, kind: VolumeKind) -> T {
-        match kind {
-            VolumeKind::Os => self.os,
-            VolumeKind::Fixed => self.fixed,
-            VolumeKind::Removable => self.removable,
-        }
-    }
-
-    pub(super) fn set(&mut self, kind: VolumeKind, value: T) {
-        match kind {
-            VolumeKind::Os => self.os = value,
-            VolumeKind::Fixed => self.fixed = value,
-            VolumeKind::Removable => self.removable = value,
-        }
-    }
-}
-
-impl Default for DriveSetting<bool> {
-    /// Built-in drives must be encrypted.
-    fn default() -> Self {
-        Self { os: true, fixed: true, removable: false }
-    }
-}
-
-impl Default for DriveSetting<Option<Cipher>> {
-    /// Any AES in software.
-    fn default() -> Self {
-        let any = Some(Cipher::Aes128);
-        Self { os: any, fixed: any, removable: any }
-    }
 }
 
 impl Default for CompliancePolicy {

@@ -16,18 +16,19 @@
 //! A revocation is no input: it changes no drive, so the last report counts until it is stale.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::{
+    Cipher, Conversion, Enforcement, Protection, Protector, ReasonKind, Status, VolumeKind,
+};
 
 use super::exemption::Exemption;
 use super::policy::{CompliancePolicy, asks_for_pin};
-use crate::keys::{KeyRecord, KeyState};
+use crate::keys::KeyRecord;
 use crate::machines::reported::codes::Code;
 use crate::machines::reported::state::{MachineState, VolumeState};
 use crate::machines::reported::state_at::StateAt;
-use crate::machines::reported::words::{
-    Cipher, Conversion, Enforcement, Protection, Protector, ReasonKind, Status, VolumeKind,
-};
-use crate::values::ids::{KeyId, Timestamp, VolumeId};
-use crate::values::tally::DAY_MS;
 
 /// Everything that a verdict or a finding depends on.
 #[derive(Debug, Clone, Copy)]

@@ -1,8 +1,9 @@
 //! Reads the rows of keys. Each function fails only if the storage does.
 
+use strongroom_values::ids::KeyId;
+
 use super::{KeyHistory, KeyOrigin, KeyRecord};
 use crate::state::{Rows, StateError};
-use crate::values::ids::KeyId;
 
 /// Most rows read for one query. If there are more, the result is marked as truncated.
 pub const FIND_ROWS_MAX: usize = 10_000;

@@ -14,13 +14,12 @@ pub mod rotation;
 pub mod sources;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, KeyId, LogPosition, MachineId, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
 
-use crate::state::LogPosition;
 use crate::state::rows::{joined, row, terminated};
-use crate::values::ids::{Identity, KeyId, MachineId, Timestamp, VolumeId};
-use crate::values::named::named;
-use crate::values::sealed::{Fingerprint, Sealed};
-use crate::values::secrets::SecretKind;
 
 /// Most keys of one machine that an escrow reads. Beyond that, the oldest are [archived](OlderKey).
 pub const KEYS_PER_MACHINE_MAX: usize = 1_024;
@@ -58,42 +57,6 @@ impl KeyRecord {
         let package = self.sealed_package.as_ref();
         self.sealed.key_version == key_version
             && package.is_none_or(|package| package.key_version == key_version)
-    }
-}
-
-/// The stage of a key's life.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum KeyState {
-    /// Protects its volume.
-    Active,
-    /// Was revealed to a person; its device must replace it.
-    Disclosed,
-    /// Escrowed before the device uses it. It may be in use already, since the device confirms it only
-    /// afterwards.
-    Pending,
-    /// Replaced by a newer key and kept for old disks and images. Or never confirmed, and displaced by later
-    /// ones.
-    Retired,
-    /// Contradicts another key of its id, or its source knows that it is wrong. It waits for an officer.
-    Disputed,
-    /// Taken out of use as wrong. Only the advanced help desk gets it.
-    Withdrawn,
-}
-
-named!(KeyState, "state":
-    Active = "active",
-    Disclosed = "disclosed",
-    Pending = "pending",
-    Retired = "retired",
-    Disputed = "disputed",
-    Withdrawn = "withdrawn",
-);
-
-impl KeyState {
-    /// Whether the key is disputed or withdrawn. Such a key counts for no volume, and rotations ignore it.
-    pub fn is_disputed_or_withdrawn(self) -> bool {
-        matches!(self, Self::Disputed | Self::Withdrawn)
     }
 }
 

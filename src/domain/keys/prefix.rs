@@ -2,10 +2,9 @@
 
 use std::str::FromStr;
 
+use strongroom_values::ids::{Invalid, KeyId};
+use strongroom_values::typed::{hex_digit, is_separator};
 use uuid::fmt::Hyphenated;
-
-use crate::values::ids::{Invalid, KeyId};
-use crate::values::typed::{hex_digit, is_separator};
 
 /// Fewest digits of a key id prefix: BitLocker's recovery screen shows this many first.
 pub const KEY_ID_PREFIX_MIN_DIGITS: usize = 8;

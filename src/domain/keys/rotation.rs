@@ -15,12 +15,14 @@
 //! A report that lists the protectors of each volume counts as a confirmation if a rotation is owed. Keys
 //! that are no longer listed are retired, as far as there is a newer one.
 
+use strongroom_values::ids::{KeyId, MachineId, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::order::Order as _;
+
 use super::lookup::{self, FIND_ROWS_MAX};
-use super::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, MachineKey, OlderKey};
+use super::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey, OlderKey};
 use crate::machines::MachineRecord;
-use crate::order::Order as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{KeyId, MachineId, Timestamp};
 
 /// Most pending keys of one volume and kind. A device that never confirms leaves them behind. Beyond the
 /// limit the oldest is retired. It can still be revealed, and confirmed unless a newer one was.

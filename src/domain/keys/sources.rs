@@ -2,12 +2,12 @@
 //! [`FeatureLevel::VERSION_0_2`](crate::state::features::FeatureLevel::VERSION_0_2) on.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, VolumeId};
+use strongroom_values::sealed::Fingerprint;
 
 use crate::legacy;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, VolumeId};
-use crate::values::sealed::Fingerprint;
 
 /// Most copies of a secret that a reveal marks at once. A further one is marked when it is next sent.
 pub const COPIES_MAX: usize = 1_024;

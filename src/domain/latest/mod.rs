@@ -13,18 +13,14 @@ pub use crate::access::records::denial::Denial;
 pub use crate::access::records::drives::is_data_drive;
 pub use crate::access::records::listings::{DeviceFact, Listing, Stated, Tie};
 pub use crate::access::records::reason::Reason;
-pub use crate::access::records::source_ids::{FLEET_INFIX, JAMF_INFIX};
 pub use crate::access::records::usage::{Account, Installation, LockedKey, OfficerAssignment, Usage};
-pub use crate::audit::latest::{AddedEvent, AuditFields, AuditRecord, Event};
-pub use crate::command::latest::{AddedAction, Answer, AnyAction, Command, NodePlace, StoredCommand};
+pub use crate::audit::latest::{AddedEvent, AuditFields, Event};
+pub use crate::command::latest::{AddedAction, Answer, AnyAction, NodePlace, StoredCommand};
 pub use crate::command::requests::RequestFields;
 pub(crate) use crate::compliance::latest::Noted;
 pub use crate::compliance::latest::{
-    AgentMode, AgentRecord, AgentReport, CompliancePolicy, Doubt, HardwareTest, MayChange, ModeDecision,
-    ModeSubject, OtherReport, Recovery, RecoveryCause, Requirements, SecureBootBinding,
+    AgentMode, AgentRecord, AgentReport, CompliancePolicy, Doubt, HardwareTest, ModeDecision, ModeSubject,
+    OtherReport, Recovery, RecoveryCause, SecureBootBinding,
 };
 pub use crate::policy::latest::Policy;
-pub use crate::reports::latest::{
-    Bundle, Condition, Figures, Finding, FindingKind, MachineLine, MachinePortrait,
-};
 pub use crate::state::features::LevelFields;

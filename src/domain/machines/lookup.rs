@@ -1,12 +1,13 @@
 //! Reads the rows of machines. Each function fails only if the storage does.
 
+use strongroom_values::ids::MachineId;
+use strongroom_values::typed::lower;
+
 use super::inventory::InventoryRecord;
 use super::reported::history::CHANGES_MAX;
 use super::reported::{ComplianceChange, ComplianceRecord, LastContact, LastReport};
 use super::{MachineRecord, UserMachine};
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
-use crate::values::typed::lower;
 
 /// The machine with this id.
 pub fn machine<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {

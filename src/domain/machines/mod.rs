@@ -11,9 +11,9 @@ pub mod lookup;
 pub mod reported;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{MachineId, Timestamp, UserName};
 
 use crate::state::rows::{joined, row, terminated};
-use crate::values::ids::{MachineId, Timestamp, UserName};
 
 /// Most users stored for a machine up to feature level 12. Beyond it, the one seen longest ago is forgotten.
 pub const USERS_PER_MACHINE_MAX: usize = 64;

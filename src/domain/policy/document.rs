@@ -8,18 +8,19 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, Invalid, MachineId, Role};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::secrets::SecretKind;
 use wildmatch::WildMatchPattern;
 
 use super::retention::Retention;
 pub use super::users::UserRules;
 use super::{Domains, patterns, ticket};
 use crate::legacy;
+use crate::policy::is_second;
 use crate::state::StateError;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::Document;
-use crate::values::ids::{Identity, Invalid, MachineId, Role};
-use crate::values::refusal::Refusal;
-use crate::values::secrets::SecretKind;
 
 /// Longest policy as JSON, in bytes: each change stores it in an audit record.
 pub const POLICY_MAX_BYTES: usize = 64 * 1_024;
@@ -270,7 +271,7 @@ impl Policy {
         let role = by.role;
         let why = if role == Role::Node {
             return Ok(());
-        } else if !by.is_second_to(person) {
+        } else if !is_second(by, person) {
             "nobody approves what they asked for themselves".to_owned()
         } else if !super::allows(role, super::Operation::Approve) || !self.approval.approvers.contains(&role)
         {

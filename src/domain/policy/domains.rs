@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Invalid, UserName};
 
 use super::document::{PATTERN_MAX_BYTES, PATTERNS_MAX};
-use crate::values::ids::{Invalid, UserName};
 
 /// Names of domains, each with the domain that it stands for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

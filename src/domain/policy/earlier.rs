@@ -2,10 +2,10 @@
 //! mention `users.never`.
 
 use serde::Deserialize;
+use strongroom_values::ids::Invalid;
+use strongroom_values::json;
 
 use super::latest::Policy;
-use crate::values::ids::Invalid;
-use crate::values::json;
 
 #[derive(Deserialize)]
 struct Part {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::Invalid;
 
 use super::{document, lookup};
 use crate::state::features::FeatureLevel;
 use crate::state::growth::{AddedSettings, Document, WithSettings};
 use crate::state::{Rows, StateError};
-use crate::values::ids::Invalid;
 
 /// The policy of reveals.
 pub type Policy = WithSettings<document::Policy, RevealSettings>;

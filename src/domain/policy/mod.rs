@@ -15,14 +15,13 @@ pub mod ticket;
 mod users;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, Role, Timestamp};
+use strongroom_values::named;
 
 pub use self::domains::Domains;
 pub(crate) use self::in_force::{PreparedUserRules, in_force};
-
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, Table};
-use crate::values::ids::{Identity, Role, Timestamp};
-use crate::values::named::named;
 
 /// An operation of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -265,6 +264,11 @@ impl Row for PolicyRecord {
     fn key(&self) -> Vec<u8> {
         ONLY_ROW.to_vec()
     }
+}
+
+/// Whether `by` is somebody else than the [person](Identity::person) called `first`. Root on a node always is.
+pub fn is_second(by: &Identity, first: &str) -> bool {
+    by.role == Role::Node || by.person() != first
 }
 
 #[cfg(test)]

@@ -4,17 +4,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use strongroom_values::ids::{Invalid, MachineId, USER_PART_MAX_BYTES, UserName, is_plain};
+use strongroom_values::limits::UNIT_MAX_BYTES;
+use strongroom_values::typed::{composed, lower};
 use wildmatch::WildMatchPattern;
 
 use super::document::{PATTERN_MAX_BYTES, Policy};
-use crate::values::ids::{Invalid, MachineId, USER_PART_MAX_BYTES, UserName, is_plain};
-use crate::values::typed::{composed, lower};
 
 /// Longest pattern for people, in bytes.
 const PERSON_PATTERN_MAX_BYTES: usize = 2 * USER_PART_MAX_BYTES + 1;
-
-/// Longest path of an organisational unit, in bytes.
-pub const UNIT_MAX_BYTES: usize = 256;
 
 /// Everything that patterns are compared with, for one machine.
 #[derive(Debug, Clone, Default)]

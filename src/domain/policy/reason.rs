@@ -1,6 +1,6 @@
 //! The form of the reason for a reveal.
 
-use crate::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 /// Longest reason, in bytes.
 pub const REASON_MAX_BYTES: usize = 1_000;

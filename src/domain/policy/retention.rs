@@ -1,8 +1,7 @@
 //! How long the cluster keeps data that may be deleted.
 
 use serde::{Deserialize, Serialize};
-
-use crate::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 /// Shortest period for audit records, in days, so that one officer cannot erase the recent past.
 pub const AUDIT_DAYS_MIN: u32 = 30;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::Role;
+
 use super::document::{PATTERNS_MAX, POLICY_MAX_BYTES, Policy, check_patterns};
 use super::latest;
 use super::patterns::{Coverage, is_of_people};
 use super::users::NEVER_MAX;
-use crate::values::ids::Role;
 
 /// The pattern for every machine.
 const ALL: &str = "*";

@@ -1,8 +1,8 @@
 //! The number of a help desk's ticket. A stored reveal has no field for it, so it ends the reason:
 //! `Forgotten PIN [ticket INC0012345]`.
 
-use crate::values::ids::Invalid;
-use crate::values::secrets::check_is_none;
+use strongroom_values::ids::Invalid;
+use strongroom_values::secrets::check_is_none;
 
 /// Longest ticket number, in bytes.
 pub const TICKET_MAX_BYTES: usize = 40;

@@ -1,11 +1,11 @@
 //! The part of the policy that says who becomes a user of a machine, and for how long.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::Invalid;
 
 use super::document::{LAPSE_DAYS_DEFAULT, LAPSE_DAYS_MAX};
 use super::patterns::{self, PatternSet, is_of_people};
 use crate::state::StateError;
-use crate::values::ids::Invalid;
 
 /// Most patterns in `users.never`.
 pub(super) const NEVER_MAX: usize = 256;

@@ -1,11 +1,14 @@
 //! The rows of one machine. Reports take one machine at a time, so that memory does not limit the number of
 //! machines.
 
+use strongroom_values::ids::UserName;
+use strongroom_values::sealed::{Fingerprint, Sealed};
+
 use super::lookup;
 use crate::access::MachineAccess;
 use crate::access::credentials::scope::Members;
 use crate::compliance::Exemption;
-use crate::compliance::latest::ModeSubject;
+use crate::compliance::latest::{AgentRecord, ModeSubject};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::{MachineKeyState, all_keys_of};
 use crate::machines::MachineRecord;
@@ -13,9 +16,8 @@ use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::history::CHANGES_MAX;
 use crate::machines::reported::{ComplianceChange, ComplianceRecord, LastContact};
 use crate::policy::patterns::PatternTargets;
+use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::UserName;
-use crate::values::sealed::{Fingerprint, Sealed};
 
 /// Everything known of one machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +39,8 @@ pub struct Bundle {
     /// The changes of state, oldest first. For a report on the past, those
     /// [around](crate::machines::reported::history::around) that time are enough.
     pub changes: Vec<ComplianceChange>,
+    /// What is known of its agent and its recoveries.
+    pub agent: Option<AgentRecord>,
 }
 
 impl Bundle {
@@ -56,6 +60,7 @@ impl Bundle {
             exemption: lookup::exemption(rows, id)?,
             keys: keys.collect(),
             changes: rows.rows(&ComplianceChange::prefix(id), None, CHANGES_MAX)?,
+            agent: AgentRecord::read(rows, &id.row_key())?,
             machine,
         };
         Ok(bundle.with_last_times())

@@ -2,23 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{MachineId, Timestamp, UserName};
+use strongroom_values::inventory::Description;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::named;
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
 use super::judged::JudgedMachine;
 use super::kept::mark::Mark;
-use super::{Bundle, MachineFilter, MachineQuery, ReportKind, latest};
-use crate::compliance::{CompliancePolicy, Finding, FindingKind, ReasonKind, Status, Verdict};
-use crate::keys::{KeyRecord, KeyState};
-use crate::machines::inventory::Description;
+use super::{Bundle, MachineFilter, MachineQuery, ReportKind};
+use crate::compliance::{CompliancePolicy, Finding, Verdict};
+use crate::keys::KeyRecord;
 use crate::machines::reported::MachineState;
-use crate::values::ids::{MachineId, Timestamp, UserName};
-use crate::values::named::named;
-use crate::values::tally::DAY_MS;
 
 /// How many weeks the trend of the fleet goes back.
 pub const TREND_WEEKS: u64 = 12;
-/// The findings, the most urgent first. Silence is the last.
+/// The findings, the most urgent first. An unusual recovery leads, because it may be the first of many. Silence is the last.
 pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
+    FindingKind::UnusualRecovery,
+    FindingKind::DeviceRefused,
     FindingKind::RecoveryKeyMissing,
     FindingKind::RecoveryKeyDoesNotOpen,
     FindingKind::RecoveryKeyMismatch,
@@ -50,7 +53,7 @@ pub struct Census {
 }
 
 /// One machine in the list of all.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone)]
 pub struct MachineLine {
     /// The machine.
     pub machine: MachineId,
@@ -66,6 +69,20 @@ pub struct MachineLine {
     pub reported_at: Option<Timestamp>,
     /// It reported this state only after the time in question.
     pub told_later: bool,
+    /// The kinds of all its findings, the most urgent first.
+    pub kinds: Vec<FindingKind>,
+    /// Every name by which its users are found.
+    pub user_names: Vec<UserName>,
+    /// Its model; may be empty.
+    pub model: String,
+    /// What its agent says of the error in its newest report.
+    pub error: Option<String>,
+    /// It was lost or stolen by that time, and has not been found.
+    pub is_lost: bool,
+    /// It was retired at that time.
+    pub is_retired: bool,
+    /// The device that sent its last report has been revoked. A bundle does not show this, so the reader of the rows sets it.
+    pub is_revoked: bool,
 }
 
 /// One machine in detail.
@@ -133,7 +150,7 @@ impl Census {
     /// Counts a machine, whose bundle has the changes of all those weeks. Returns its line, unless it was unknown or retired at
     /// the time of the census.
     pub fn add(&mut self, bundle: &Bundle) -> Option<MachineLine> {
-        let (bundle, mut last) = (&latest::Bundle::from(bundle.clone()), None);
+        let mut last = None;
         // The group is looked up once for all weeks.
         let policy = self.policy.for_machine(|| bundle.targets());
         for (query, counts) in &mut self.course {
@@ -142,7 +159,7 @@ impl Census {
                 *counts.entry(judged.verdict.status).or_default() += 1;
             }
         }
-        let line = latest::MachineLine::of(last?).released;
+        let line = MachineLine::of(last?);
         for kind in BY_URGENCY.into_iter().filter(|kind| line.has(*kind)) {
             *self.findings.entry(kind).or_default() += 1;
         }
@@ -153,9 +170,9 @@ impl Census {
     }
 }
 
-impl latest::MachinePortrait {
+impl MachinePortrait {
     /// `None` if the machine was unknown at that time.
-    pub fn of(bundle: &latest::Bundle, query: &MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
+    pub fn of(bundle: &Bundle, query: &MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
         let judged = JudgedMachine::new(bundle, query, policy)?;
         Some(Self {
             description: judged.description.clone().unwrap_or_default(),
@@ -165,60 +182,47 @@ impl latest::MachinePortrait {
                 .iter()
                 .filter_map(|known| Some((known.key.clone(), query.key_state(known)?)))
                 .collect(),
-            line: latest::MachineLine::of(judged),
+            line: MachineLine::of(judged),
         })
     }
 }
 
-impl latest::MachineLine {
+impl MachineLine {
     /// `None` if the machine was unknown or retired at that time.
-    pub fn judge(bundle: &latest::Bundle, query: &MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
+    pub fn judge(bundle: &Bundle, query: &MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
         JudgedMachine::new(bundle, query, policy).filter(JudgedMachine::is_counted).map(Self::of)
     }
 
     /// As [`judge`](Self::judge), but a retired machine has a line too.
-    pub fn judge_any(
-        bundle: &latest::Bundle,
-        query: &MachineQuery,
-        policy: &CompliancePolicy,
-    ) -> Option<Self> {
+    pub fn judge_any(bundle: &Bundle, query: &MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
         JudgedMachine::new(bundle, query, policy).map(Self::of)
     }
 
     fn of(judged: JudgedMachine<'_>) -> Self {
-        let kinds =
-            latest::FindingKind::by_urgency().filter(|kind| judged.kinds().any(|own| own == *kind)).collect();
+        let kinds = BY_URGENCY.into_iter().filter(|kind| judged.kinds().any(|own| own == *kind)).collect();
         let error = judged.error_text().map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned);
         let loss = judged.bundle.access.as_ref().and_then(|access| access.life.loss.as_ref());
         let is_lost = loss.is_some_and(|loss| !judged.query.as_of || loss.at <= judged.at);
         let is_retired = !judged.is_counted();
         let Description { name, model, .. } = judged.description.unwrap_or_default();
-        let released = MachineLine {
+        Self {
             machine: judged.bundle.machine.id.clone(),
             name,
             verdict: judged.verdict,
-            findings: judged.findings.into_iter().filter_map(latest::Finding::into_released).collect(),
+            findings: judged.findings,
             users: judged.bundle.machine.users.clone(),
             reported_at: judged.state_at.reported_at,
             told_later: judged.state_at.told_later,
-        };
-        let user_names = judged.bundle.user_names();
-        Self { released, kinds, user_names, model, error, is_lost, is_retired, is_revoked: false }
+            kinds,
+            user_names: judged.bundle.user_names(),
+            model,
+            error,
+            is_lost,
+            is_retired,
+            is_revoked: false,
+        }
     }
 
-    /// As [`MachineLine::matches`], by any name of a user.
-    pub fn matches(&self, filter: &MachineFilter) -> bool {
-        self.released.matches_but_for_users(filter) && filter.admits_users(&self.user_names)
-    }
-
-    /// As [`MachineLine::sort_key`].
-    pub fn sort_key(&self, order: LineOrder) -> Vec<u8> {
-        let mark = (!self.is_retired).then(|| Mark::of(&self.verdict, self.kinds.iter().copied()));
-        self.sort_key_by(order, mark.unwrap_or_default())
-    }
-}
-
-impl MachineLine {
     /// Whether it has a finding of this kind.
     pub fn has(&self, kind: FindingKind) -> bool {
         self.findings.iter().any(|finding| finding.kind == kind)
@@ -231,12 +235,9 @@ impl MachineLine {
 
     /// Whether it has the status, reason, finding, name and user of `filter`.
     pub fn matches(&self, filter: &MachineFilter) -> bool {
-        self.matches_but_for_users(filter) && filter.admits_users(&self.users)
-    }
-
-    fn matches_but_for_users(&self, filter: &MachineFilter) -> bool {
         let MachineFilter { findings, machine, .. } = filter;
         filter.admits_verdict(&self.verdict)
+            && filter.admits_users(&self.user_names)
             && (findings.is_empty() || findings.iter().any(|kind| self.has(*kind)))
             && machine
                 .as_ref()
@@ -245,14 +246,8 @@ impl MachineLine {
 
     /// Bytes that sort in `order`. No two machines have the same.
     pub fn sort_key(&self, order: LineOrder) -> Vec<u8> {
-        self.sort_key_by(
-            order,
-            Mark::of(&self.verdict, self.findings.iter().map(|finding| finding.kind.into())),
-        )
-    }
-
-    fn sort_key_by(&self, order: LineOrder, mark: Mark) -> Vec<u8> {
-        let rank = order.rank(mark, self.reported_at.unwrap_or_default());
+        let mark = (!self.is_retired).then(|| Mark::of(&self.verdict, self.kinds.iter().copied()));
+        let rank = order.rank(mark.unwrap_or_default(), self.reported_at.unwrap_or_default());
         [rank.to_be_bytes().to_vec(), name_key(self.machine.as_str())].concat()
     }
 }

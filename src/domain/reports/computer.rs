@@ -1,13 +1,14 @@
 //! The computer report: one machine, with a row for each of its volumes. It has the columns of MBAM's report
 //! of that name, and the keys in escrow for each volume.
 
+use strongroom_values::ids::VolumeId;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::words::VolumeKind;
+
 use super::judged::{JudgedMachine, short_reason};
 use super::row::{Cell, Column, columns};
 use crate::compliance::Reason;
-use crate::keys::KeyState;
 use crate::machines::reported::VolumeState;
-use crate::machines::reported::words::VolumeKind;
-use crate::values::ids::VolumeId;
 
 columns! {
     /// The columns that describe the machine.

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_values::words::VolumeKind;
+
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
-use crate::compliance::Status;
-use crate::machines::reported::words::VolumeKind;
+use strongroom_values::words::Status;
 
 columns! {
     /// The columns of the overview.

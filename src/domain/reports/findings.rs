@@ -1,9 +1,11 @@
 //! Two reports of machines that need attention: findings, a row each, and silent machines.
 
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::FindingKind;
+
 use super::judged::JudgedMachine;
-use super::latest::{Finding, FindingKind};
 use super::row::{Cell, columns};
-use crate::values::tally::DAY_MS;
+use crate::compliance::Finding;
 
 columns! {
     /// The columns of the report of findings.

@@ -1,21 +1,22 @@
 //! One machine at the time that a report asks about, and the cells that several reports share.
 
-use super::latest::{Bundle, Finding, FindingKind};
+use strongroom_values::ids::{Timestamp, UserName, VolumeId};
+use strongroom_values::inventory::Description;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::words::{FindingKind, ReasonKind, VolumeKind};
+
 use super::query::{MachineFilter, MachineQuery};
 use super::row::Cell;
-use crate::compliance::devices;
 use crate::compliance::findings::{findings_of_keys, findings_with_errors};
 use crate::compliance::latest::AgentRecord;
 use crate::compliance::policy::asks_for_pin;
 use crate::compliance::{
-    CompliancePolicy, Evidence, Exemption, ExemptionGrant, KeyFacts, Reason, Verdict, verdict,
+    CompliancePolicy, Evidence, Exemption, ExemptionGrant, Finding, KeyFacts, Reason, Verdict, devices,
+    verdict,
 };
-use crate::keys::KeyState;
 use crate::keys::rotation::MachineKeyState;
-use crate::machines::inventory::Description;
-use crate::machines::reported::words::{ReasonKind, VolumeKind};
 use crate::machines::reported::{ComplianceRecord, DevicePolicy, MachineState, StateAt, VolumeReport};
-use crate::values::ids::{Timestamp, UserName, VolumeId};
+use crate::reports::Bundle;
 
 /// A machine with its verdict.
 pub(crate) struct JudgedMachine<'a> {
@@ -37,7 +38,7 @@ impl<'a> JudgedMachine<'a> {
     /// Judges a machine. `None` if the machine was not known at that time.
     pub fn new(bundle: &'a Bundle, query: &'a MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
         let MachineQuery { at, as_of, .. } = *query;
-        let super::Bundle { machine, contact, compliance, exemption, .. } = &bundle.released;
+        let Bundle { machine, contact, compliance, exemption, .. } = bundle;
         let state_at = match as_of {
             true => StateAt::then(&bundle.changes, contact.as_ref(), at),
             false => StateAt::now(compliance.as_ref(), contact.as_ref()),
@@ -90,11 +91,11 @@ impl<'a> JudgedMachine<'a> {
             (FindingKind::UnusualRecovery, agent.and_then(AgentRecord::finding)),
             (FindingKind::DeviceRefused, agent.filter(|_| !is_lost).and_then(AgentRecord::refusal)),
         ];
-        let added = periods.into_iter().filter_map(|(kind, period)| {
+        let of_agent = periods.into_iter().filter_map(|(kind, period)| {
             let since = Some(period.filter(|period| at < period.end)?.start);
             Some(Finding { kind, volume: None, key_id: None, since })
         });
-        let findings = findings.into_iter().map(Finding::from).chain(added).collect();
+        findings.extend(of_agent);
         let description = description(bundle);
         Some(Self { bundle, query, description, at, state_at, rotation_owed_since, keys, verdict, findings })
     }
@@ -113,11 +114,11 @@ impl<'a> JudgedMachine<'a> {
         self.findings.iter().map(|finding| finding.kind)
     }
 
-    /// Whether the machine passes the filter, with `findings` in the place of its own.
-    pub fn matches(&self, filter: &MachineFilter, findings: &[FindingKind]) -> bool {
+    /// Whether the machine passes the filter.
+    pub fn matches(&self, filter: &MachineFilter) -> bool {
         let (name, domain) = self.description.as_ref().map_or(("", ""), |known| (&known.name, &known.domain));
         filter.admits_verdict(&self.verdict)
-            && (findings.is_empty() || self.kinds().any(|kind| findings.contains(&kind)))
+            && (filter.findings.is_empty() || self.kinds().any(|kind| filter.findings.contains(&kind)))
             && filter.admits_names(self.bundle.machine.id.as_str(), name, domain)
             && (filter.user.is_none() || filter.admits_users(&self.bundle.user_names()))
     }
@@ -300,7 +301,7 @@ impl ExemptionSummary {
 /// The description of a machine. Its own report takes precedence over imports.
 pub(super) fn description(bundle: &Bundle) -> Option<Description> {
     let imported = bundle.inventory.as_ref().map(|record| &record.description);
-    match bundle.compliance.as_ref().map(|record| Description::of(&record.report)) {
+    match bundle.compliance.as_ref().map(|record| Description::from(&record.report)) {
         Some(reported) => Some(reported.or(imported.unwrap_or(&Description::default()))),
         None => imported.cloned(),
     }

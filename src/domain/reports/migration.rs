@@ -1,11 +1,13 @@
 //! The report on a move from another system: which machines no longer depend on what was imported.
 
+use strongroom_values::ids::Role;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::named;
+use strongroom_values::words::FindingKind;
+
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
-use crate::compliance::FindingKind;
-use crate::keys::{KeyRecord, KeyState};
-use crate::values::ids::Role;
-use crate::values::named::named;
+use crate::keys::KeyRecord;
 
 columns! {
     /// The columns of the report on a migration.
@@ -59,7 +61,7 @@ pub(super) fn progress(judged: &JudgedMachine<'_>) -> Option<Progress> {
         is_sent && key.kind.opens_volume() && matches!(key.state, KeyState::Active | KeyState::Disclosed)
     };
     let (imported, proved) = (imported.count() as u64, keys().filter(is_proved).count() as u64);
-    let is_in_doubt = judged.kinds().filter_map(|kind| kind.released()).any(|kind| {
+    let is_in_doubt = judged.kinds().any(|kind| {
         use FindingKind::{KeyDisputed, KeyNotProved, RecoveryKeyDoesNotOpen, RecoveryKeyMissing};
         matches!(kind, KeyDisputed | KeyNotProved | RecoveryKeyDoesNotOpen | RecoveryKeyMissing)
     });

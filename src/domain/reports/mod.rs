@@ -15,7 +15,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | [`bundle`] | everything known of one machine |
-//! | [`query`] | reports and filters |
+//! | [`query`], `condition` | reports and filters |
 //! | [`row`] | columns and cells |
 //! | `judged` | one machine at the time in question |
 //! | `computer`, `enterprise`, `findings`, `migration` | the reports on machines |
@@ -28,11 +28,11 @@
 pub mod bundle;
 pub mod census;
 mod computer;
+mod condition;
 mod enterprise;
 mod findings;
 pub(super) mod judged;
 pub mod kept;
-pub mod latest;
 pub mod lookup;
 mod migration;
 pub mod query;
@@ -42,9 +42,9 @@ pub mod search;
 pub mod waiting;
 
 pub use self::bundle::{Bundle, without_secrets};
+pub use self::condition::Condition;
 use self::enterprise::Overview;
 use self::judged::JudgedMachine;
-use self::latest::FindingKind;
 pub use self::migration::MigrationStage;
 pub use self::query::{MachineFilter, MachinePattern, MachineQuery, RecoveryFilter, ReportKind};
 pub use self::recovery::AuditedRequest;
@@ -54,7 +54,6 @@ use crate::compliance::CompliancePolicy;
 /// Builds a report on machines.
 pub struct ReportBuilder {
     query: MachineQuery,
-    findings: Vec<FindingKind>,
     policy: CompliancePolicy,
     overview: Overview,
     machines: u64,
@@ -63,20 +62,14 @@ pub struct ReportBuilder {
 impl ReportBuilder {
     /// An empty report.
     pub fn new(query: MachineQuery, policy: CompliancePolicy) -> Self {
-        Self { findings: query.filter.kinds(), query, policy, overview: Overview::default(), machines: 0 }
-    }
-
-    /// Selects by these findings, and not by those of the filter.
-    #[must_use]
-    pub fn with_findings(self, findings: &[FindingKind]) -> Self {
-        Self { findings: findings.to_vec(), ..self }
+        Self { query, policy, overview: Overview::default(), machines: 0 }
     }
 
     /// Adds the next machine, and returns its rows.
-    pub fn add_machine(&mut self, bundle: &latest::Bundle) -> Vec<Vec<Cell>> {
+    pub fn add(&mut self, bundle: &Bundle) -> Vec<Vec<Cell>> {
         let Some(judged) = JudgedMachine::new(bundle, &self.query, &self.policy) else { return Vec::new() };
         // The report on one machine is also for those that are out of use.
-        if !judged.matches(&self.query.filter, &self.findings)
+        if !judged.matches(&self.query.filter)
             || !(judged.is_counted() || self.query.kind == ReportKind::Computer)
         {
             return Vec::new();
@@ -89,7 +82,7 @@ impl ReportBuilder {
                 Vec::new()
             }
             ReportKind::EnterpriseDetails => vec![enterprise::details_row(&judged)],
-            ReportKind::Findings => findings::findings(&judged, &self.findings),
+            ReportKind::Findings => findings::findings(&judged, &self.query.filter.findings),
             ReportKind::Migration => migration::row(&judged).into_iter().collect(),
             ReportKind::Stale => {
                 let days = self.query.stale_days.unwrap_or(self.policy.stale_days);

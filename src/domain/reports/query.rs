@@ -3,16 +3,17 @@
 use std::fmt;
 use std::str::FromStr;
 
+use strongroom_values::ids::{Invalid, MachineId, Timestamp, UserName};
+use strongroom_values::named;
+use strongroom_values::words::{FindingKind, ReasonKind, Status};
 use wildmatch::WildMatchPattern;
 
 use super::row::Column;
 use super::{computer, enterprise, findings, migration, recovery};
 use crate::access::names::is_same_domain;
+use crate::compliance::Verdict;
 use crate::compliance::policy::DAYS_MAX;
-use crate::compliance::{FindingKind, ReasonKind, Status, Verdict};
 use crate::policy::Domains;
-use crate::values::ids::{Invalid, MachineId, Timestamp, UserName};
-use crate::values::named::named;
 
 /// Longest pattern of machines and longest domain in a filter, in bytes.
 pub const PATTERN_MAX_BYTES: usize = 128;

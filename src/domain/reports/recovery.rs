@@ -1,17 +1,17 @@
 //! The recovery audit: requests for keys, from the audit trail, with the columns of MBAM's report of that
 //! name. A reveal without a quorum appears once the audit trail has it, with the time of the reveal.
 
+use strongroom_values::ids::{Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
+use strongroom_values::secrets::SecretKind;
+
 use super::query::RecoveryFilter;
 use super::row::{Cell, columns};
 use crate::access::credentials::source::Source;
-use crate::audit::AuditEvent;
 use crate::audit::facts::{AnsweredBy, Facts};
-use crate::audit::latest::AuditRecord;
 use crate::audit::query::is_named;
 use crate::audit::whereabouts::machines_of_key;
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
-use crate::values::secrets::SecretKind;
 
 columns! {
     /// The columns of the report.

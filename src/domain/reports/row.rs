@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use crate::values::ids::Timestamp;
-use crate::values::named::named;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::named;
 
 /// Separates the items of a list in the text of a cell. No item contains it, as none has control characters.
 pub const LIST_SEPARATOR: char = '\n';

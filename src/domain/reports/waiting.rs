@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::MachineId;
+
 use super::lookup;
 use crate::audit::AuditEvent;
 use crate::audit::latest::Event;
 use crate::audit::query::{Filter, Window};
 use crate::compliance::Exemption;
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
 
 /// Most requests that one look reports.
 pub const WAITING_REPORTED_MAX: usize = 100;
@@ -98,16 +99,17 @@ impl WaitingExemptions {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_trail::ChainHead;
+    use strongroom_values::ids::{LogPosition, RequestId, Role, Timestamp};
     use uuid::Uuid;
 
     use super::*;
     use crate::access::credentials::source::Source;
-    use crate::audit::{AuditRecord, ChainHead, Heads};
+    use crate::audit::{AuditRecord, Heads};
     use crate::compliance::ExemptionRequest;
+    use crate::state::State as _;
     use crate::state::memory::Memory;
-    use crate::state::{LogPosition, State as _};
     use crate::testing::identity;
-    use crate::values::ids::{RequestId, Role, Timestamp};
 
     fn machine(number: usize) -> MachineId {
         format!("PC-{number:06}").parse().expect("a name")
@@ -128,7 +130,15 @@ mod tests {
         let sequence = lookup::heads(rows).expect("memory").audit.sequence + 1;
         let (by, source) = (identity(Role::Helpdesk, "desk1"), Source { node: 1, address: String::new() });
         let (at, position) = (Timestamp(0), LogPosition::default());
-        rows.put(&AuditRecord { sequence, previous: [0; 32], at, by, source, position, event });
+        rows.put(&AuditRecord {
+            sequence,
+            previous: [0; 32],
+            at,
+            by,
+            source,
+            position,
+            event: Event::from(event),
+        });
         rows.put(&Heads { audit: ChainHead { sequence, hash: [0; 32] }, ..Heads::default() });
     }
 

@@ -2,21 +2,22 @@
 //! later decision, and stays within a quota.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{
+    ClusterId, DeviceId, KeyId, LogPosition, MachineId, RequestId, Role, Timestamp, UserName,
+};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::tally::{DAY_MS, HOUR_MS};
+use strongroom_values::typed::lower;
 
 use super::LostChange;
 use crate::access::credentials::invitations::Invitee;
 use crate::audit::AuditEvent;
-use crate::audit::latest::AddedEvent;
-use crate::audit::latest::Event;
+use crate::audit::latest::{AddedEvent, Event};
 use crate::cluster::ClusterRecord;
-use crate::keys::KeyState;
 use crate::state::decision::Decision;
 use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{LogPosition, Rows, State, StateError};
-use crate::values::ids::{ClusterId, DeviceId, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
-use crate::values::tally::{DAY_MS, HOUR_MS};
-use crate::values::typed::lower;
+use crate::state::{Rows, State, StateError};
 
 /// The total that all old nodes together may hand over to one cluster. It is limited because an old node may be stolen.
 /// Anything more needs the `salvage` command, and therefore the offline identity.

@@ -4,6 +4,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{KeyId, MachineId, Timestamp};
+use strongroom_values::order::Order as _;
 
 use super::moves::MoveReader;
 use super::{
@@ -19,15 +22,13 @@ use crate::access::records::releases::released_at;
 use crate::access::records::renames::{LostRename, UNKNOWN_AGE};
 use crate::access::records::usage::Usage;
 use crate::audit::earlier_releases::Leavers;
-use crate::audit::latest::{AddedEvent, AuditRecord, Event};
-use crate::audit::{AuditEvent, ChainHead, lookup};
+use crate::audit::latest::{AddedEvent, Event};
+use crate::audit::{AuditEvent, AuditRecord, lookup};
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
-use crate::order::Order as _;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{KeyId, MachineId, Timestamp};
 
 /// The maximum number of users in one [`MachinePast`], so that it fits into
 /// [`CHANGE_MAX_BYTES`](super::CHANGE_MAX_BYTES).

@@ -27,6 +27,13 @@ mod revealers;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strongroom_trail::ChainHead;
+use strongroom_values::certificates::ListHeading;
+use strongroom_values::ids::{
+    ClusterId, DeviceId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, NodeId, RequestId, Timestamp,
+    UserName,
+};
+use strongroom_values::sealed::Fingerprint;
 
 pub(crate) use self::decisions::{Cost, HELD_INDEFINITELY, Subject};
 pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
@@ -37,20 +44,13 @@ pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
 use crate::access::credentials::enrolment::{DeviceRecord, EnrolmentKeyRecord};
 use crate::access::credentials::invitations::ProfileRecord;
-use crate::access::credentials::revocation::ListHeading;
 use crate::access::people::leavers::Disabled;
 use crate::access::records::assignments::Assignment;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::life::{Loss, RetiredBy};
 use crate::access::records::renames;
-use crate::audit::ChainHead;
 use crate::audit::journal::JournalEntry;
 pub use crate::state::decision::Decision;
-use crate::values::ids::{
-    ClusterId, DeviceId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, NodeId, RequestId, Timestamp,
-    UserName,
-};
-use crate::values::sealed::Fingerprint;
 
 /// The maximum number of changes in one command or message.
 pub const CHANGES_PER_ENTRY_MAX: usize = 128;

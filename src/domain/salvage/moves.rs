@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{KeyId, MachineId};
+use strongroom_values::key_state::KeyState;
 
 use super::{Change, KEYS_PER_CHANGE_MAX, LostChange};
 use crate::access::names::resolve;
-use crate::audit::AuditEvent;
-use crate::audit::latest::AuditRecord;
+use crate::audit::{AuditEvent, AuditRecord};
+use crate::keys::lookup;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
-use crate::keys::{KeyState, lookup};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{KeyId, MachineId};
 use crate::{access, machines};
 
 /// A key that was moved or withdrawn from a computer in the source of a salvage.

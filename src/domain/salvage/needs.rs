@@ -5,6 +5,7 @@
 //! leaves a key without its need for approval.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::sealed::Fingerprint;
 
 use super::{Change, LostChange};
 use crate::access::approvals::need::ApprovalPatterns;
@@ -14,7 +15,6 @@ use crate::keys::KeyRecord;
 use crate::policy::patterns::is_of_people;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError};
-use crate::values::sealed::Fingerprint;
 use crate::{access, audit, machines, policy};
 
 /// The [`KeyPast`] of a secret that the cluster lacks, stored by fingerprint. It is attached to the key when the key is

@@ -7,15 +7,17 @@
 use std::collections::BTreeSet;
 
 use data_encoding::HEXLOWER;
+use strongroom_values::certificates::DELTA_MARK;
+use strongroom_values::ids::{JournalPlace, MachineId, RequestId, Timestamp, UserName, person_of};
+use strongroom_values::order::Order as _;
+use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
 use super::machines::{MachineReader, first_seen};
-use super::moves;
-use super::{Change, LostChange, RETURNED_PART_BYTES, Subject};
-use crate::access::approvals;
+use super::{Change, LostChange, RETURNED_PART_BYTES, Subject, moves};
 use crate::access::credentials::enrolment::DeviceRecord;
 use crate::access::credentials::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
-use crate::access::credentials::revocation::{DELTA_MARK, ListRecord};
+use crate::access::credentials::revocation::{ListPart, ListRecord};
 use crate::access::credentials::source::SessionGeneration;
 use crate::access::names::resolve;
 use crate::access::people::Person;
@@ -23,19 +25,15 @@ use crate::access::people::leavers::{Disabled, FormerHolder, is_staff_disabled};
 use crate::access::records::devices::TrustLevel;
 use crate::access::records::releases::{self, NameDigest};
 use crate::access::records::undos::lost_undo;
-use crate::access::{self, MachineAccess};
+use crate::access::{self, MachineAccess, approvals};
 use crate::audit::earlier_releases::{Leavers, pending_leavers};
-use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
-use crate::audit::latest::{AddedEvent, AuditRecord};
-use crate::audit::{AuditEvent, lookup};
+use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
+use crate::audit::latest::AddedEvent;
+use crate::audit::{AuditEvent, AuditRecord, lookup};
 use crate::cluster::recipients::OfflineRecipients;
-use crate::keys;
-use crate::order::Order as _;
 use crate::state::growth::Grown;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp, UserName, person_of};
-use crate::values::refusal::Refusal;
-use crate::{cluster, compliance, policy};
+use crate::{cluster, compliance, keys, policy};
 
 /// The number of rows that are read at once.
 const PAGE_ROWS: usize = 256;
@@ -236,7 +234,7 @@ fn of_revocation_lists<R: Rows>(rows: &R) -> Result<Vec<LostChange>, StateError>
     let (mut lists, mut changes) = (ListRecord::stored(rows)?, Vec::new());
     lists.order_by_key(|list| list.name.contains(&format!("({DELTA_MARK}")));
     for heading in lists {
-        for (index, part) in heading.read(rows)?.chunks(RETURNED_PART_BYTES).enumerate() {
+        for (index, part) in ListPart::join(rows, &heading)?.chunks(RETURNED_PART_BYTES).enumerate() {
             let (offset, der) = (index * RETURNED_PART_BYTES, part.to_vec());
             let change = Change::ListStored { heading: heading.clone(), offset, der };
             changes.push(LostChange {

@@ -4,12 +4,12 @@
 use std::fmt;
 
 use serde::Serialize;
+use strongroom_values::ids::Role;
 
 use crate::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::cluster::recipients::OfflineRecipients;
 use crate::policy::{Operation, allows};
 use crate::state::{Rows, StateError};
-use crate::values::ids::Role;
 
 /// The maximum number of people in the text output. The JSON output lists all.
 const SHOWN_MAX: usize = 50;

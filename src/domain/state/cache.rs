@@ -182,12 +182,13 @@ impl<S: DerefMut<Target: State>> State for Cached<S> {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_values::ids::{Role, Timestamp};
+
     use super::*;
     use crate::machines::{MachineRecord, UserMachine};
     use crate::policy::{self, PolicyRecord};
     use crate::state::memory::{Memory, rows_read};
     use crate::testing::identity;
-    use crate::values::ids::{Role, Timestamp};
 
     fn machine(name: &str, at: u64) -> MachineRecord {
         MachineRecord::first_heard_of(name.parse().unwrap(), Timestamp(at))

@@ -1,11 +1,11 @@
 //! The row that says when the cluster last decided about something. Each topic names its own subjects.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::Timestamp;
 
 use super::growth::AddedRow;
 use super::{State, StateError};
-use crate::values::digest::Canonical;
-use crate::values::ids::Timestamp;
 
 /// When the cluster last decided about a subject. The row key is a digest, so the row outlasts an erasure and holds no name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

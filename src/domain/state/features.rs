@@ -8,11 +8,11 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::Timestamp;
 
 use super::growth::AddedRow;
 use super::rows::{ONLY_ROW, row};
 use super::{Rows, StateError, Table};
-use crate::values::ids::Timestamp;
 
 /// A feature level. Counts the releases that brought new commands, from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

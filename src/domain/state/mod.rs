@@ -22,10 +22,9 @@ pub mod rows;
 
 use std::sync::Arc;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-
-use crate::values::ids::MachineId;
+use strongroom_values::ids::MachineId;
 
 /// A type of row.
 pub trait Row: Serialize + DeserializeOwned {
@@ -98,15 +97,6 @@ pub trait State: Rows {
 #[derive(Debug, thiserror::Error)]
 #[error("the database cannot be read: {0}")]
 pub struct StateError(#[from] pub Box<dyn std::error::Error + Send + Sync>);
-
-/// The place of an entry in the Raft log.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct LogPosition {
-    /// The term of the leader that proposed it.
-    pub term: u64,
-    /// Its index.
-    pub index: u64,
-}
 
 /// A table of the state. The number is its prefix on disk and never changes meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

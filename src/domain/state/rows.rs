@@ -3,8 +3,6 @@
 //! The order of keys as bytes is the order that lookups want. No key part is the beginning of another one:
 //! ids and numbers have a fixed width, and names end in a zero byte, which no name contains.
 
-use crate::values::ids::{KeyId, MachineId, RequestId};
-
 /// The key of a table's only row.
 pub const ONLY_ROW: &[u8] = &[];
 
@@ -18,7 +16,7 @@ macro_rules! row {
                 let key: fn(&Self) -> Vec<u8> = $key;
                 key(self)
             }
-            $(fn machine(&self) -> Option<&$crate::values::ids::MachineId> {
+            $(fn machine(&self) -> Option<&strongroom_values::ids::MachineId> {
                 Some(&self.$($machine).+)
             })?
         }
@@ -43,25 +41,4 @@ pub(crate) fn terminated(name: &str) -> Vec<u8> {
 pub(crate) fn joined(mut prefix: Vec<u8>, rest: &[u8]) -> Vec<u8> {
     prefix.extend_from_slice(rest);
     prefix
-}
-
-impl KeyId {
-    /// Its row key.
-    pub fn row_key(&self) -> Vec<u8> {
-        self.0.as_bytes().to_vec()
-    }
-}
-
-impl RequestId {
-    /// Its row key.
-    pub fn row_key(&self) -> Vec<u8> {
-        self.0.as_bytes().to_vec()
-    }
-}
-
-impl MachineId {
-    /// Its row key.
-    pub fn row_key(&self) -> Vec<u8> {
-        self.as_str().as_bytes().to_vec()
-    }
 }

@@ -1,5 +1,7 @@
 //! Invitations of people and nodes.
 
+use strongroom_values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Role, Timestamp};
+use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
 use crate::access::changes::AccessAction;
@@ -15,8 +17,6 @@ use crate::command::{Action, AdmitNode, BackupAction, Command, RemoveNode, Reply
 use crate::state::Rows as _;
 use crate::state::features::FeatureLevel;
 use crate::testing::{TestReplica, command, day, escrow, identity, keyring, node, reveal};
-use crate::values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Role, Timestamp};
-use crate::values::refusal::Refusal;
 
 fn id(number: u128) -> RequestId {
     RequestId(Uuid::from_u128(number))
@@ -114,7 +114,7 @@ impl Cluster {
 
     fn events(&self) -> Vec<AuditEvent> {
         let records: Vec<AuditRecord> = self.replica.state.rows(&[], None, 100).unwrap();
-        records.into_iter().map(|record| record.event).collect()
+        records.into_iter().filter_map(|record| record.event.released().cloned()).collect()
     }
 }
 
@@ -308,9 +308,10 @@ fn a_revoked_profile_gets_no_key_from_a_node_that_has_not_heard_of_it() {
     cluster.redeem(1, 7).unwrap();
     let ask = |cluster: &mut Cluster, request| {
         let asked = command(request, Role::HelpdeskAdvanced, reveal());
-        cluster
-            .replica
-            .again(&Command { source: asked.source.clone().with_profile(DeviceId::of(&[7; 32])), ..asked })
+        cluster.replica.again(&Command {
+            source: asked.source.clone().with(crate::latest::Credential::Profile(DeviceId::of(&[7; 32]))),
+            ..asked
+        })
     };
     assert!(matches!(ask(&mut cluster, 900), Reply::Revealed(_)));
     cluster.revoke("hanna").unwrap();

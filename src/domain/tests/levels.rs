@@ -5,6 +5,12 @@
 
 use data_encoding::HEXLOWER;
 use serde_json::json;
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::{
+    EnrolmentKeyId, Identity, KeyId, LogPosition, MachineId, RequestId, Role, Timestamp,
+};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::{Fingerprint, Sealed};
 use uuid::Uuid;
 
 use crate::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
@@ -14,16 +20,11 @@ use crate::command::{
     Action, BatchedEscrow, Command, ConfirmKey, Escrow, ImportedKey, Reveal, ReviewedMachine, SalvagedKey,
     SetPolicy,
 };
-use crate::keys::KeyState;
 use crate::machines::reported::MachineReport;
 use crate::reports::lookup;
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
 use crate::testing::{self, TestReplica, identity};
-use crate::values::digest::Canonical;
-use crate::values::ids::{EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
-use crate::values::sealed::{Fingerprint, Sealed};
 
 /// The digest of each level from 1 on.
 const DIGESTS: [&str; 11] = [
@@ -207,6 +208,7 @@ fn replay(level: u32, seed: u64, mut digest: Canonical) -> Canonical {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn every_released_level_replays_to_its_digest() {
     let digest_of = |level| {
         let digest =

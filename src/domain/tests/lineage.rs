@@ -1,15 +1,16 @@
 //! What a cluster remembers of those that it has replaced.
 
+use strongroom_values::ids::{ClusterId, NodeId, Role, Timestamp};
+use strongroom_values::lineage::PREDECESSORS_MAX;
 use uuid::Uuid;
 
 use crate::cluster::KeyringRecord;
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
-use crate::cluster::lineage::{Lineage, PREDECESSORS_MAX, may_represent_related_cluster};
+use crate::cluster::lineage::{Lineage, may_represent_related_cluster};
 use crate::command::{Action, AdmitNode, BackupAction, RecoverCluster, RemoveNode, Reply};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::testing::{TestReplica, keyring, node};
-use crate::values::ids::{ClusterId, NodeId, Role, Timestamp};
 
 /// Applies the action that `make` builds around the next keyring, at a time of its own.
 fn change(replica: &mut TestReplica, role: Role, make: impl FnOnce(KeyringRecord) -> Action) {

@@ -16,3 +16,4 @@ mod retention;
 mod revocation;
 #[path = "../../../tests/common/search.rs"]
 mod search;
+mod wording;

@@ -1,15 +1,17 @@
 //! The positions of receivers, and the records of sign-ins.
 
+use strongroom_values::ids::{Role, Timestamp};
+use strongroom_values::refusal::Refusal;
+
 use crate::access::credentials::source::SignInWay;
 use crate::apply::SIGN_INS_PER_HOUR_MAX;
-use crate::audit::AuditEvent;
 use crate::audit::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord, is_event};
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::{Action, NoteSignIn, Reply};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
+use crate::state::growth::Grown;
 use crate::testing::{TestReplica, command, day};
-use crate::values::ids::{Role, Timestamp};
-use crate::values::refusal::Refusal;
 
 fn register(name: &str) -> Action {
     Action::Notify(NotifyAction::Register(name.to_owned()))
@@ -95,9 +97,9 @@ fn sign_ins_cannot_flood_the_trail_and_a_retry_leaves_one_record() {
         replica.apply(Role::Auditor, sign_in());
     }
     replica.apply_at(Role::Auditor, day(1), sign_in());
-    let records = lookup::audit(&replica.state, before + SIGN_INS_PER_HOUR_MAX - 1, 100).unwrap();
+    let records = AuditRecord::after(&replica.state, before + SIGN_INS_PER_HOUR_MAX - 1, 100).unwrap();
     let counts = records.iter().filter_map(|record| match record.event {
-        AuditEvent::SignedIn { over_limit, .. } => Some(over_limit),
+        Grown::Released(AuditEvent::SignedIn { over_limit, .. }) => Some(over_limit),
         _ => None,
     });
     assert_eq!(counts.collect::<Vec<_>>(), [0, 1, 10, 100, 150]);
@@ -116,7 +118,10 @@ fn the_record_of_a_sign_in_names_its_way() {
     for way in [SignInWay::Certificate, SignInWay::Link, SignInWay::Provider] {
         let (roles, at, before) = (vec![Role::Auditor], Timestamp(1), replica.newest_record());
         replica.apply(Role::Auditor, Action::NoteSignIn(NoteSignIn { way, roles: roles.clone(), at }));
-        let event = lookup::audit(&replica.state, before, 1).unwrap().remove(0).event;
-        assert_eq!(event, AuditEvent::SignedIn { way, roles, signed_in_at: at, over_limit: 0 });
+        let event = AuditRecord::after(&replica.state, before, 1).unwrap().remove(0).event;
+        assert_eq!(
+            event,
+            Grown::Released(AuditEvent::SignedIn { way, roles, signed_in_at: at, over_limit: 0 })
+        );
     }
 }

@@ -1,5 +1,8 @@
 //! Changes of the offline recipients.
 
+use strongroom_values::ids::{ClusterId, Role, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use crate::cluster::KeyringRecord;
@@ -9,9 +12,6 @@ use crate::command::{Action, BackupAction, Command, Reply};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::testing::{TestReplica, command, identity, keyring, node};
-use crate::values::ids::{ClusterId, Role, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::tally::DAY_MS;
 
 fn add(recipient: &str, keyring: Option<KeyringRecord>) -> Action {
     Action::ChangeRecipients(RecipientChange::Add(recipient.to_owned()), keyring)

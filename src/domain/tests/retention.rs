@@ -1,20 +1,23 @@
 //! The expiry of audit records.
 
-use crate::audit::check::{Checker, Expectation, Fault, Tampering};
+use strongroom_trail::check::{Checker, Expectation, Fault, Tampering};
+use strongroom_trail::{BrokenChain, ChainHead};
+use strongroom_values::ids::{ClusterId, Role, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::DAY_MS;
+
 use crate::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, GRACE_DAYS};
 use crate::audit::query::{Filter, Window};
-use crate::audit::{AuditEvent, AuditRecord, BrokenChain, ChainHead, follow_stored, line};
+use crate::audit::{AuditEvent, AuditRecord, follow_stored};
 use crate::cluster::KeyringRecord;
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::{Action, BackupAction, Command, Reply};
 use crate::reports::lookup;
 use crate::state::State as _;
 use crate::state::features::FeatureLevel;
+use crate::state::growth::Grown;
 use crate::state::rows::number_key;
 use crate::testing::{TestReplica, command, day, keyring, node, reveal};
-use crate::values::ids::{ClusterId, Role, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::tally::DAY_MS;
 
 impl TestReplica {
     /// Leaves so many records on that day.
@@ -48,7 +51,7 @@ fn replica() -> TestReplica {
 
 fn check(start: ChainHead, records: &[AuditRecord]) -> Result<u64, Fault> {
     let mut checker = Checker::after_expiry(start, Expectation::default());
-    records.iter().for_each(|record| checker.line(&line::render(record)));
+    records.iter().for_each(|record| checker.line(&record.line()));
     checker.finish().map(|checked| checked.after)
 }
 
@@ -62,14 +65,14 @@ fn by_default_nothing_expires() {
 #[test]
 fn only_records_older_than_the_period_expire_and_the_rest_verifies() {
     let mut replica = replica();
-    let third = ChainHead::of(&replica.stored()[2]);
+    let third = AuditRecord::head(&replica.stored()[2]);
     assert_eq!(replica.expire_on(30), 0);
     assert_eq!(replica.expire_on(40), 3, "those of day 10 are exactly 30 days old");
     let stored = replica.stored();
     assert_eq!((stored[0].sequence, replica.expiry().last), (4, third));
     assert!(matches!(
         stored.last().unwrap().event,
-        AuditEvent::AuditExpired { last_seq: 3, audit_days: 30, .. }
+        Grown::Released(AuditEvent::AuditExpired { last_seq: 3, audit_days: 30, .. })
     ));
     assert_eq!((replica.follow(), check(third, &stored)), (Ok(()), Ok(3)));
 }
@@ -177,7 +180,7 @@ fn a_beginning_that_is_missing_without_a_record_of_it_is_broken() {
     let mut replica = replica();
     replica.expire_on(40);
     let (stored, expiry) = (replica.stored(), replica.expiry());
-    let fourth = ChainHead::of(&stored[0]);
+    let fourth = AuditRecord::head(&stored[0]);
     let fault = check(fourth, &stored[1..]).unwrap_err();
     assert_eq!((fault.sequence, fault.kind), (1, Tampering::Deleted));
     assert_eq!(check(expiry.last, &stored[1..]).unwrap_err().sequence, 4);

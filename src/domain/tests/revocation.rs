@@ -1,11 +1,14 @@
 //! Revocation lists in the state.
 
+use strongroom_values::certificates::{ListHeading, ListVersion, list_digest};
+use strongroom_values::ids::{Role, Timestamp};
+
 use crate::access::credentials::revocation::*;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::{Action, Reply};
 use crate::state::features::FeatureLevel;
+use crate::state::growth::Grown;
 use crate::testing::TestReplica;
-use crate::values::ids::{Role, Timestamp};
 
 /// A list of three parts. One with a larger number was made earlier, as after a fast clock was corrected.
 fn list(number: u8) -> (ListHeading, Vec<u8>) {
@@ -19,8 +22,9 @@ impl TestReplica {
     /// Proposes these parts of a list at the time `at`, and returns how many were stored.
     fn send(&mut self, number: u8, places: &[usize], at: u64) -> usize {
         let (heading, der) = list(number);
-        let part =
-            |place: &usize| Action::StoreList(heading.clone(), heading.split(&der).nth(*place).unwrap());
+        let part = |place: &usize| {
+            Action::StoreList(heading.clone(), ListPart::split(&heading, &der).nth(*place).unwrap())
+        };
         let replies = places.iter().map(|place| self.apply_at(Role::Node, Timestamp(at), part(place)));
         replies.filter(|reply| *reply == Reply::ListPartStored).count()
     }
@@ -28,7 +32,7 @@ impl TestReplica {
     /// The number of the stored list, and how many parts of all lists are stored.
     fn stored_list(&self) -> (Option<u8>, usize) {
         let stored = ListRecord::all(&self.state).unwrap().pop().and_then(|record| record.stored);
-        let der = stored.map(|heading| heading.read(&self.state).unwrap());
+        let der = stored.map(|heading| ListPart::join(&self.state, &heading).unwrap());
         assert!(der.as_ref().is_none_or(|der| *der == list(der[0]).1));
         (der.map(|der| der[0]), self.state.all::<ListPart>().unwrap().len())
     }
@@ -46,7 +50,7 @@ fn a_list_is_replaced_only_by_a_newer_one_that_is_complete() {
     assert_eq!(replica.stored_list(), (Some(4), 3));
     let audited =
         replica.state.all::<AuditRecord>().unwrap().into_iter().filter_map(|record| match record.event {
-            AuditEvent::RevocationListStored { list, .. } => Some(list),
+            Grown::Released(AuditEvent::RevocationListStored { list, .. }) => Some(list),
             _ => None,
         });
     assert_eq!(audited.collect::<Vec<_>>(), ["list 2", "list 4"]);
@@ -65,7 +69,7 @@ fn a_list_whose_node_is_gone_does_not_keep_an_older_one_out() {
 fn only_nodes_store_lists_and_only_within_the_bounds() {
     let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
     let (heading, der) = list(1);
-    let part = heading.split(&der).next().unwrap();
+    let part = ListPart::split(&heading, &der).next().unwrap();
     let mut is_refused = |role, heading, part| {
         matches!(replica.apply(role, Action::StoreList(heading, part)), Reply::Refused(_))
     };

@@ -7,9 +7,9 @@
 
 mod names;
 
-use strongroom_domain::values::ids::{Invalid, is_plain};
-use strongroom_domain::values::typed::{letters, lower};
 use strongroom_util::shell;
+use strongroom_values::ids::{Invalid, is_plain};
+use strongroom_values::typed::{letters, lower};
 
 use self::names::{
     ColumnNames, DEVICES, DISTINGUISHED_NAMES, ENCRYPTION_WORDS, KEY_COLUMNS, LAST_RESORTS, MACHINE_COLUMNS,

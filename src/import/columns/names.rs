@@ -1,7 +1,7 @@
 //! The names of columns: our own, and those of common exports. These are scripts for Active Directory and Entra,
 //! `Get-BitLockerVolume`, `csvde`, Microsoft Graph, and the database of MBAM.
 
-pub(super) use strongroom_protocol::proto::computer_list::{NAME_COLUMNS, SERIAL_COLUMNS};
+pub(super) use strongroom_lists::computer_list::{NAME_COLUMNS, SERIAL_COLUMNS};
 
 use super::ImportColumn::{
     self, Class, Created, Date, Device, DistinguishedName, Domain, KeyId, Kind, Machine, Make, Model, Name,

@@ -1,8 +1,8 @@
 //! Lines that tools print around the rows of a table: rulers and row counts of `sqlcmd`, `psql` and the like.
 
-use strongroom_domain::values::secrets::check_is_none;
+use strongroom_values::secrets::check_is_none;
 
-use crate::import::table::RowValues;
+use crate::table::RowValues;
 
 /// Longest line that is taken for a message of a tool, in bytes.
 const MESSAGE_MAX_BYTES: usize = 80;
@@ -11,13 +11,13 @@ const MESSAGES: [&str; 5] = ["Completion time:", "Changed database context", "Ti
 
 impl RowValues {
     /// Whether the row is only a line of dashes.
-    pub(in crate::import) fn is_ruler(&self) -> bool {
+    pub(crate) fn is_ruler(&self) -> bool {
         self.bytes.iter().all(|byte| b"-=+|: \t".contains(byte))
             && self.bytes.iter().any(|byte| b"-=".contains(byte))
     }
 
     /// Whether the row is empty, a ruler or a message, and so no record.
-    pub(in crate::import) fn is_decoration(&self) -> bool {
+    pub(crate) fn is_decoration(&self) -> bool {
         let is_alone = self.ends.first().is_some_and(|end| self.bytes[*end..].trim_ascii().is_empty());
         self.are_blank()
             || self.is_ruler()

@@ -19,8 +19,8 @@ mod tests;
 use std::collections::VecDeque;
 use std::io::Read;
 
-use strongroom_domain::values::ids::{Invalid, Timestamp};
-use strongroom_domain::values::secrets::check_is_none;
+use strongroom_values::ids::{Invalid, Timestamp};
+use strongroom_values::secrets::check_is_none;
 
 pub(super) use self::records::RecordReader;
 use super::columns::{TableHeader, TableKind};

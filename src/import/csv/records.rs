@@ -3,25 +3,25 @@
 use std::collections::VecDeque;
 use std::io::Read;
 
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 use zeroize::Zeroizing;
 
-use crate::import::ImportError;
-use crate::import::lines::{LINE_MAX_BYTES, LineReader, TextLine};
-use crate::import::table::{FIELD, RowValues};
+use crate::ImportError;
+use crate::lines::{LINE_MAX_BYTES, LineReader, TextLine};
+use crate::table::{FIELD, RowValues};
 
 /// Most lines of one record: room for what `manage-bde` prints about several drives.
 const RECORD_LINES_MAX: usize = 100;
 
 /// Reads a table record by record.
-pub(in crate::import) struct RecordReader<R> {
+pub(crate) struct RecordReader<R> {
     lines: LineReader<R>,
     /// Lines that were read ahead and turned out to be records of their own.
     put_back: VecDeque<OwnedLine>,
     /// A record of several lines, while it is joined.
     joined: Zeroizing<Vec<u8>>,
     /// How many values a record has; 0 until the header is read.
-    pub(in crate::import) columns: usize,
+    pub(crate) columns: usize,
 }
 
 /// A [`TextLine`] that outlives the next one.
@@ -38,7 +38,7 @@ impl OwnedLine {
 }
 
 impl<R: Read> RecordReader<R> {
-    pub(in crate::import) fn new(source: R) -> Self {
+    pub(crate) fn new(source: R) -> Self {
         // It never grows, which would leave copies behind.
         let joined = Zeroizing::new(Vec::with_capacity(LINE_MAX_BYTES));
         Self { lines: LineReader::new(source), put_back: VecDeque::new(), joined, columns: 0 }
@@ -60,7 +60,7 @@ impl<R: Read> RecordReader<R> {
     /// Splits the next record into `values`. Returns the line where the record begins, and what is wrong with
     /// it.
     #[expect(clippy::type_complexity, reason = "a record that is wrong does not end the reading")]
-    pub(in crate::import) fn next(
+    pub(crate) fn next(
         &mut self,
         values: &mut RowValues,
         delimiter: u8,

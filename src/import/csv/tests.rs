@@ -3,11 +3,11 @@
 use std::io;
 
 use proptest::prelude::*;
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_values::secrets::SecretKind;
 
-use crate::import::tests::{self, described, noted, password, read_file, secrets};
-use crate::import::{
-    ImportDefaults, ImportError, ImportFormat, ImportRecord, ImportRow, LINE_MAX_BYTES, rows,
+use crate::tests::{described, noted, password, read_file, secrets};
+use crate::{
+    ImportDefaults, ImportError, ImportFormat, ImportRecord, ImportRow, LINE_MAX_BYTES, rows, tests,
 };
 
 fn read(text: impl AsRef<[u8]>) -> Result<Vec<ImportRow>, ImportError> {

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 use super::machines::REFERENCES_MAX;
 use super::value::JsonValue;
 use super::vendors::{Vendor, VendorRecord};
-use crate::import::ImportRow;
-use crate::import::cells::is_placeholder;
+use crate::ImportRow;
+use crate::cells::is_placeholder;
 
 /// Longest code of an error that is repeated, in bytes.
 const CODE_MAX_BYTES: usize = 40;

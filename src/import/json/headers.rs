@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 use super::record::JsonRecord;
-use crate::import::columns::{ColumnMapping, TableHeader};
+use crate::columns::{ColumnMapping, TableHeader};
 
 /// Most sorts of records that are remembered; the oldest is forgotten first.
 const SORTS_MAX: usize = 16;

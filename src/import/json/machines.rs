@@ -4,10 +4,10 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 
-use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
-use strongroom_domain::values::typed::lower;
+use strongroom_values::ids::{Invalid, MachineId, Timestamp};
+use strongroom_values::typed::lower;
 
-use crate::import::DeviceNotes;
+use crate::DeviceNotes;
 
 /// Most references that are remembered.
 pub(super) const REFERENCES_MAX: usize = 1_000_000;

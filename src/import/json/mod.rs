@@ -29,13 +29,13 @@ mod vendors;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io::Read;
 
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp};
 
 use self::gaps::{Gaps, error_reply};
 use self::headers::HeaderCache;
 use self::machines::{GUID_BYTES, MachineIndex, ReferredMachine};
 use self::objects::ObjectPlace;
-pub(crate) use self::objects::ObjectReader;
+pub use self::objects::ObjectReader;
 use self::record::JsonRecord;
 use self::value::JsonValue;
 use self::vendors::{Shape, Vendor, VendorRecord};
@@ -334,7 +334,7 @@ impl<R: Read> Iterator for JsonRows<R> {
             if let Some(row) = self.rows.pop_front() {
                 return Some(Ok(row));
             }
-            let object = self.look_ahead().and_then(|()| self.objects.next());
+            let object = self.look_ahead().and_then(|()| self.objects.next_object());
             if let Some(total) = self.objects.ended_total.take() {
                 self.gaps.end_page(total, self.objects.line);
             }

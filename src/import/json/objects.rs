@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 use zeroize::Zeroizing;
 
-use crate::import::ImportError;
-use crate::import::lines::{Chunks, LINE_MAX_BYTES};
+use crate::ImportError;
+use crate::lines::{Chunks, LINE_MAX_BYTES};
 
 /// Names of lists of records that lie in an object.
 const LISTS: [&[u8]; 8] =
@@ -26,12 +26,12 @@ const BULKY_END: &[u8] = b"{}]";
 const PAGED_MAX: usize = 16;
 
 /// Reads the records of a file one by one, as text.
-pub(crate) struct ObjectReader<R> {
+pub struct ObjectReader<R> {
     chunks: Chunks<R>,
     /// The current line, counted from 1.
-    pub(crate) line: u64,
+    pub line: u64,
     /// The last record.
-    pub(crate) bytes: Zeroizing<Vec<u8>>,
+    pub bytes: Zeroizing<Vec<u8>>,
     found_any: bool,
     /// The list of the current page, by its [`PAGE`].
     page: Vec<u8>,
@@ -52,17 +52,18 @@ pub(crate) struct ObjectReader<R> {
 }
 
 /// Where a record is in the file.
-pub(crate) struct ObjectPlace {
+pub struct ObjectPlace {
     /// The line where the record begins.
-    pub(crate) line: u64,
+    pub line: u64,
     /// The record is longer than [`LINE_MAX_BYTES`], and only its beginning was kept.
-    pub(crate) is_cut: bool,
+    pub is_cut: bool,
     /// The object is a field of a page, and not in its list of records.
     pub(super) is_beside_list: bool,
 }
 
 impl<R: Read> ObjectReader<R> {
-    pub(crate) fn new(source: R) -> Self {
+    /// Reads the objects in `source`.
+    pub fn new(source: R) -> Self {
         Self {
             chunks: Chunks::new(source),
             line: 1,
@@ -104,7 +105,7 @@ impl<R: Read> ObjectReader<R> {
     }
 
     /// Reads the next record into `bytes`.
-    pub(crate) fn next(&mut self) -> Result<Option<ObjectPlace>, ImportError> {
+    pub fn next_object(&mut self) -> Result<Option<ObjectPlace>, ImportError> {
         self.bytes.clear();
         let (mut depth, mut began, mut is_cut) = (0_usize, 0, false);
         let (mut in_text, mut is_escaped) = (false, false);

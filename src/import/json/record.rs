@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use strongroom_domain::values::ids::{Invalid, MachineId};
-use strongroom_domain::values::secrets::check_is_none;
-use strongroom_domain::values::times::DateOrder;
-use strongroom_domain::values::typed::letters;
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::times::DateOrder;
+use strongroom_values::typed::letters;
 use zeroize::Zeroizing;
 
 use super::machines::{ReferredMachine, is_id};
 use super::vendors::{RANK_OF_ENTRA, Shape, Vendor};
-use crate::import::cells::is_null;
-use crate::import::columns::{ColumnMapping, ImportColumn, TableHeader};
-use crate::import::dropped::DroppedFields;
-use crate::import::lines::LINE_MAX_BYTES;
-use crate::import::table::{FIELD, RowValues, is_only_registered, is_other_protector, missing_secret};
-use crate::import::{SourceNotes, volumes};
+use crate::cells::is_null;
+use crate::columns::{ColumnMapping, ImportColumn, TableHeader};
+use crate::dropped::DroppedFields;
+use crate::lines::LINE_MAX_BYTES;
+use crate::table::{FIELD, RowValues, is_only_registered, is_other_protector, missing_secret};
+use crate::{SourceNotes, volumes};
 
 /// Put before the name of a field that must not be read as a column.
 pub(super) const UNREAD: &str = "other ";

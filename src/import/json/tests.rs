@@ -1,7 +1,7 @@
 //! JSON that is read, and JSON that is refused.
 
-use crate::import::tests::{described, noted, password, secrets};
-use crate::import::{ImportError, ImportFormat, ImportRecord, ImportRow, tests};
+use crate::tests::{described, noted, password, secrets};
+use crate::{ImportError, ImportFormat, ImportRecord, ImportRow, tests};
 
 const ID: &str = "563176df-6a71-4402-8b22-304682b997a3";
 
@@ -226,8 +226,8 @@ fn a_key_behind_another_field_of_its_name_is_taken_or_reported() {
     ] {
         let rows = read(format!(r#"{{"machine": "PC-1", {}}}"#, fields.replace("KEY", &key))).unwrap();
         let is_right = |row: &ImportRow| match row.record {
-            crate::import::ImportRecord::Key(_) => is_taken,
-            crate::import::ImportRecord::Rejected(_) => !is_taken,
+            crate::ImportRecord::Key(_) => is_taken,
+            crate::ImportRecord::Rejected(_) => !is_taken,
             _ => false,
         };
         assert!(rows.iter().any(is_right), "{fields}: {:?}", described(&rows));

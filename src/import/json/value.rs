@@ -6,18 +6,18 @@
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
-use strongroom_domain::values::ids::Invalid;
-use strongroom_domain::values::json::fault;
-use strongroom_domain::values::secrets::check_is_none;
-use strongroom_domain::values::typed::letters;
+use strongroom_values::ids::Invalid;
+use strongroom_values::json::fault;
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::typed::letters;
 use zeroize::Zeroizing;
 
 use super::record::{JsonRecord, UNREAD};
-use crate::import::columns::{ColumnMapping, ImportColumn, TableHeader};
-use crate::import::dropped::DroppedFields;
-use crate::import::lines::LINE_MAX_BYTES;
-use crate::import::table::FIELD;
-use crate::import::{notes, volumes};
+use crate::columns::{ColumnMapping, ImportColumn, TableHeader};
+use crate::dropped::DroppedFields;
+use crate::lines::LINE_MAX_BYTES;
+use crate::table::FIELD;
+use crate::{notes, volumes};
 
 /// Names of objects that are the record itself. In any other, `enabled` and `status` are about something else.
 const WRAPPERS: [&str; 8] =

@@ -1,10 +1,10 @@
 //! The replies of vendors, with the fields that their references list. All values are made up.
 
 use serde_json::{Value, json};
-use strongroom_domain::values::ids::MachineId;
+use strongroom_values::ids::MachineId;
 
-use crate::import::tests::{described, password, read_file, secrets};
-use crate::import::{ImportFormat, ImportRecord, ImportRow};
+use crate::tests::{described, password, read_file, secrets};
+use crate::{ImportFormat, ImportRecord, ImportRow};
 
 const KEY_ID: &str = "ce000000-0000-4000-8000-000000007001";
 const AT: &str = "2026-03-01T08:00:00Z";

@@ -4,17 +4,16 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
-use strongroom_domain::latest::{FLEET_INFIX, JAMF_INFIX};
-use strongroom_domain::values::ids::Invalid;
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{SecretKind, canonical, kind_of, likely_kind};
-use strongroom_domain::values::typed::letters;
+use strongroom_values::ids::{FLEET_INFIX, Invalid, JAMF_INFIX};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::{SecretKind, canonical, kind_of, likely_kind};
+use strongroom_values::typed::letters;
 use zeroize::Zeroizing;
 
 use super::record::JsonRecord;
 use super::value::JsonValue;
-use crate::import::columns::{ColumnMapping, ImportColumn, TableHeader, is_account};
-use crate::import::dropped::DroppedFields;
+use crate::columns::{ColumnMapping, ImportColumn, TableHeader, is_account};
+use crate::dropped::DroppedFields;
 
 /// A system whose records are known.
 #[derive(Clone, Copy, PartialEq)]

@@ -34,12 +34,12 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use strongroom_client::Label;
-use strongroom_domain::values::ids::{Invalid, KeyId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
-use strongroom_domain::values::times::DateOrder;
-use strongroom_domain::values::typed::letters;
+use strongroom_values::deposit::Label;
+use strongroom_values::ids::{Invalid, KeyId};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::times::DateOrder;
+use strongroom_values::typed::letters;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 

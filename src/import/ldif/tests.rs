@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use crate::import::tests::{described, noted, password, read_file, secrets};
-use crate::import::{ImportDefaults, ImportFormat, ImportRecord, ImportRow, LINE_MAX_BYTES, rows, tests};
+use crate::tests::{described, noted, password, read_file, secrets};
+use crate::{ImportDefaults, ImportFormat, ImportRecord, ImportRow, LINE_MAX_BYTES, rows, tests};
 
 const ID: &str = "62b0c0e9-9b6f-4d4f-8f4a-1c2d3e4f5a6b";
 const VOLUME: &str = "0f0e0d0c-0b0a-4908-8706-050403020100";

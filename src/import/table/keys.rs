@@ -1,21 +1,22 @@
 //! Reads a row of a table of keys. It may hold several: the keys in its cell, and the hash of a TPM.
 
-use strongroom_domain::machines::reported::words::Protector;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{self, SecretKind, check_is_no_type_name, check_is_none};
-use strongroom_domain::values::typed::letters;
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets;
+use strongroom_values::secrets::{SecretKind, check_is_no_type_name, check_is_none};
+use strongroom_values::typed::letters;
+use strongroom_values::words::Protector;
 
 use super::{FileHabits, RowReader, binary};
-use crate::import::cells::{self, CellKey};
-use crate::import::columns::ImportColumn;
-use crate::import::dn::DirectoryName;
-use crate::import::fields::{KeyFields, Remarks, shown_text};
-use crate::import::guid::key_id;
-use crate::import::{ImportDefaults, ImportRecord, ImportRow, SourceNotes, volumes};
+use crate::cells::CellKey;
+use crate::columns::ImportColumn;
+use crate::dn::DirectoryName;
+use crate::fields::{KeyFields, Remarks, shown_text};
+use crate::guid::key_id;
+use crate::{ImportDefaults, ImportRecord, ImportRow, SourceNotes, cells, volumes};
 
 /// The error for a record that has the id of a key but not the key. Nobody would miss it until it is needed.
-pub(in crate::import) fn missing_secret() -> Invalid {
+pub(crate) fn missing_secret() -> Invalid {
     let expected = "The row has a key ID but no recovery key. Export again with an account that may read \
         and decrypt the keys. If the row is another type of protector, such as a TPM, export the column \
         KeyProtectorType too.";
@@ -23,7 +24,7 @@ pub(in crate::import) fn missing_secret() -> Invalid {
 }
 
 /// Whether a protector of this type has no recovery password, as a TPM has none.
-pub(in crate::import) fn is_other_protector(protector_type: &str) -> bool {
+pub(crate) fn is_other_protector(protector_type: &str) -> bool {
     let known = protector_type.parse::<Protector>();
     known.is_ok_and(|protector| protector != Protector::RecoveryPassword)
         || letters(protector_type).starts_with("tpm")

@@ -5,12 +5,12 @@ mod keys;
 
 use std::sync::Arc;
 
-use strongroom_client::Label;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, with_domain_before};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{SecretKind, check_is_none, is_type_name, kind_of};
-use strongroom_domain::values::times::DateOrder;
-use strongroom_domain::values::typed::lower;
+use strongroom_values::deposit::Label;
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, with_domain_before};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::{SecretKind, check_is_none, is_type_name, kind_of};
+use strongroom_values::times::DateOrder;
+use strongroom_values::typed::lower;
 use zeroize::Zeroizing;
 
 pub(super) use self::keys::{is_other_protector, missing_secret};

@@ -1,6 +1,6 @@
 //! The state in a backup: checked, and read straight from the file.
 
-use strongroom_domain::audit::{self, ChainHead};
+use strongroom_domain::audit;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
 use strongroom_domain::keys::KeyRecord;
@@ -8,8 +8,9 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::values::ids::KeyId;
 use strongroom_store::snapshot::SnapshotRows;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::KeyId;
 
 use super::{Backup, BackupError};
 use crate::seal::Keyring;

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::remains::Remains;
 use strongroom_store::snapshot::SnapshotRows;
+use strongroom_values::ids::{Identity, Role};
 use tempfile::TempDir;
 
 use super::{Backup, BackupContents, BackupError};

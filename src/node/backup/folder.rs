@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 
 use strongroom_config::BackupSettings;
 use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_store::StoreError;
 use strongroom_store::directory::Space;
+use strongroom_values::ids::{NodeId, Timestamp};
 use tempfile::{NamedTempFile, TempPath};
 
 use super::{Backup, BackupError};

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use strongroom_config::{BackupSettings, Config};
 use strongroom_domain::cluster::backup::DrillOutcome;
-use strongroom_domain::command::{self, Action, BackupAction, Reply};
-use strongroom_domain::latest::Command;
+use strongroom_domain::command::{Action, BackupAction, Command, Reply};
 use strongroom_protocol::signed::Manifest;
 use strongroom_protocol::tls::Tls;
 use strongroom_store::staging::discard;
@@ -118,13 +117,6 @@ impl BackupKeeper {
     /// A drill that fails is an outcome.
     pub async fn drill(
         &self,
-        command: &(dyn Fn(Action) -> command::Command + Sync),
-    ) -> Result<(PathBuf, DrillOutcome), BackupError> {
-        self.drill_with(&|action| Command::from(&command(action))).await
-    }
-
-    pub(crate) async fn drill_with(
-        &self,
         command: &(dyn Fn(Action) -> Command + Sync),
     ) -> Result<(PathBuf, DrillOutcome), BackupError> {
         let _alone = self
@@ -189,11 +181,7 @@ impl BackupKeeper {
     ///
     /// # Errors
     /// As [`Consensus::propose`](crate::raft::Consensus::propose); [`NodeError::Refused`].
-    pub async fn record(&self, command: &command::Command) -> Result<(), NodeError> {
-        self.commit(&command.into()).await
-    }
-
-    pub(crate) async fn commit(&self, command: &Command) -> Result<(), NodeError> {
+    pub async fn commit(&self, command: &Command) -> Result<(), NodeError> {
         let committed = self.node.propose_within(command, RECORD_TIMEOUT).await?;
         match committed.reply {
             Reply::BackupRecorded => self.node.wait_applied(committed.position.index).await,

@@ -31,8 +31,9 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::cluster::backup::BackupPoint;
 use strongroom_domain::state::StateError;
-use strongroom_protocol::signed::StatementError;
+use strongroom_protocol::signed::{Manifest, StatementError};
 use strongroom_protocol::tls::TlsError;
 use strongroom_store::StoreError;
 use strongroom_util::error::chain;
@@ -139,4 +140,9 @@ async fn apart<T: Send + 'static>(
     drop(std::thread::Builder::new().name("strongroom-backup".to_owned()).spawn(work));
     let result = result.await.ok().and_then(|result| result.map_err(pass_on_panic).ok());
     result.ok_or_else(|| StoreError::Stopped("the backup task crashed or could not be started".to_owned()))?
+}
+
+/// The state in the backup that `manifest` describes.
+fn point_of(manifest: &Manifest) -> BackupPoint {
+    BackupPoint { index: manifest.index, at: manifest.at }
 }

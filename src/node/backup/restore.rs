@@ -1,14 +1,14 @@
 //! Makes the data directory of a new cluster from a backup. A restore and a drill both do this.
 
-use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::cluster::backup::RestoreCluster;
 use strongroom_domain::command::{Action, BackupAction, Command};
+use strongroom_domain::latest::Source;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterId, Identity, NodeId, RequestId, Role};
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::snapshot::SnapshotFile;
+use strongroom_values::ids::{ClusterId, Identity, NodeId, RequestId, Role};
 use uuid::Uuid;
 
 use super::file::CHUNK_BYTES;
@@ -100,7 +100,7 @@ fn first_commands(
     let keyring = restored_keyring(keyring, &contents.rows, level)?;
     let restore = RestoreCluster {
         cluster,
-        backup: contents.backup.manifest.point(),
+        backup: super::point_of(&contents.backup.manifest),
         node: NodeRecord { id, peer_address, api_address, zone, storage, recipient, admitted_at: at },
         keyring: next_keyring(&keyring, &contents.keyring, &recipients)?.0,
     };
@@ -111,7 +111,7 @@ fn first_commands(
         request: RequestId(Uuid::new_v4()),
         at,
         by: Identity { cluster: contents.cluster.name.clone(), role: Role::Node, name: id.to_string() },
-        source: Source { node: id, address: String::new() },
-        action,
+        source: Source::new(id, ""),
+        action: action.into(),
     }))
 }

@@ -19,10 +19,10 @@ use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::signed::Manifest;
 use strongroom_util::error::chain;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{BackupError, BackupKeeper, apart};
@@ -159,9 +159,10 @@ impl BackupKeeper {
         else {
             return Ok(Next::AsUsual);
         };
-        let command = self.node.own_command(Action::Backup(BackupAction::Verified(manifest.point())));
+        let command =
+            self.node.own_command(Action::Backup(BackupAction::Verified(super::point_of(&manifest))));
         let outcome = match self.own_record().await {
-            Ok(Some(record)) if record.verified == Some(manifest.point()) => Ok(Next::AsUsual),
+            Ok(Some(record)) if record.verified == Some(super::point_of(&manifest)) => Ok(Next::AsUsual),
             Ok(Some(_)) => self.commit(&command).await.map(Next::from),
             Ok(None) => Ok(Next::After(TICK)),
             Err(error) => Err(error),
@@ -198,7 +199,7 @@ impl BackupKeeper {
         {
             return Ok(Next::AsUsual);
         }
-        let drilled = self.drill_with(&|action| self.node.own_command(action)).await;
+        let drilled = self.drill(&|action| self.node.own_command(action)).await;
         drilled.inspect_err(|error| tracing::warn!(error = chain(error), "a drill is postponed"))?;
         Ok(Next::After(pause))
     }

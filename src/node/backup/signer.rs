@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 
 use strongroom_domain::access::credentials::invitations::NodeKeyRecord;
 use strongroom_domain::cluster::lineage::{Lineage, may_represent_related_cluster};
-use strongroom_domain::order::Order as _;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::rows::number_key;
 use strongroom_protocol::tls::CertificateFacts;
 use strongroom_protocol::tls::ca::ClusterAuthority;
 use strongroom_util::private_file::directory_of;
+use strongroom_values::order::Order as _;
 
 use super::listing::{FOLDER_ENTRIES_MAX, files_in};
 use super::{Backup, BackupContents, BackupError};

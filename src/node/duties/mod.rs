@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::clock::now;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::{passing_on_panics, spawn};
+use strongroom_values::ids::Timestamp;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};

@@ -3,8 +3,8 @@
 use std::sync::Once;
 
 use strongroom_domain::cluster::lineage::may_represent_related_cluster;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
+use strongroom_values::ids::NodeId;
 use tonic::Request;
 
 use super::connection;

@@ -10,6 +10,7 @@
 mod adapters;
 pub mod authz;
 pub mod peer;
+mod sizes;
 pub mod status;
 
 use std::net::SocketAddr;

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt};
 use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::MemberProgress;
 use strongroom_protocol::proto::peer::peer_service_server::PeerService;
@@ -18,6 +17,7 @@ use strongroom_protocol::proto::peer::{
     RelayResponse, SnapshotChunk,
 };
 use strongroom_store::format;
+use strongroom_values::ids::NodeId;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
@@ -301,10 +301,10 @@ where
 mod tests {
     use std::time::Duration;
 
-    use strongroom_domain::values::ids::Role;
     use strongroom_protocol::tls::ca::{IssueRequest, Selector};
     use strongroom_protocol::tls::testing::TestCa;
     use strongroom_protocol::tls::{ExpectedPeer, RevocationFile, Tls};
+    use strongroom_values::ids::Role;
     use tokio::net::{TcpListener, TcpStream};
     use tokio::sync::mpsc;
     use tokio_stream::wrappers::ReceiverStream;

@@ -33,10 +33,10 @@ pub fn detail<'a>(status: &'a Status, key: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::values::ids::RequestId;
     use strongroom_protocol::metadata::{
         APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
     };
+    use strongroom_values::ids::RequestId;
     use uuid::Uuid;
 
     use super::*;

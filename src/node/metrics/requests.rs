@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use strongroom_domain::order::Order as _;
 use strongroom_protocol::proto::METHODS;
+use strongroom_values::order::Order as _;
 
 use super::{Histogram, Metric, MetricValues, Sample, metric_list};
 

@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings, WebhookFormat};
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::people::UserNames;
-use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::{AuditOutcome, Facts};
-use strongroom_domain::latest::AuditRecord;
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
 
 use super::bulk::Bulk;
 use super::message::Message;

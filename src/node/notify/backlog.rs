@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::notify::{GivenUp, ReceiverRecord};
-use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::Timestamp;
-use strongroom_domain::values::tally::DAY_MS;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::tally::DAY_MS;
 
 /// A receiver this far behind causes a warning. The alert rule has the same value.
 const LAG_WARNING: Duration = Duration::from_secs(300);

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use strongroom_domain::access::approvals::request::{Request, RequestedAction};
 use strongroom_domain::access::disclosure::wave::Wave;
-use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::compliance::ExemptionRuling;
-use strongroom_domain::keys::KeyState;
-use strongroom_domain::latest::{AddedEvent, AuditRecord, Event};
+use strongroom_domain::latest::{AddedEvent, Event};
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{RequestId, Timestamp};
+use strongroom_values::ids::{RequestId, Timestamp};
+use strongroom_values::key_state::KeyState;
 
 use super::message::{Link, Message, person, plain};
 

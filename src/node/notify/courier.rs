@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use strongroom_config::ReceiverSettings;
+use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::notify::{GivenUp, NotifyAction, ReceiverRecord};
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};

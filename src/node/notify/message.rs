@@ -4,14 +4,14 @@
 
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
-use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::compliance::ExemptionRuling;
-use strongroom_domain::latest::{AddedEvent, AuditRecord, Event, RecoveryCause};
+use strongroom_domain::latest::{AddedEvent, Event, RecoveryCause};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{Identity, RequestId, Timestamp};
+use strongroom_values::ids::{Identity, RequestId, Timestamp};
 use uuid::Uuid;
 
 use super::bulk::{self, Bulk};

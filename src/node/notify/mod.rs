@@ -31,10 +31,10 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::join_all;
 use strongroom_config::{Config, ReceiverSettings};
 use strongroom_domain::audit::notify::ReceiverRecord;
-use strongroom_domain::values::ids::{ClusterName, Invalid};
 use strongroom_protocol::proto::ReceiverTest;
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;
+use strongroom_values::ids::{ClusterName, Invalid};
 use tokio_util::sync::CancellationToken;
 
 pub use self::backlog::Backlog;

@@ -124,10 +124,10 @@ mod tests {
     use rustls::ServerConfig;
     use rustls::pki_types::pem::PemObject as _;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-    use strongroom_domain::values::ids::Role;
     use strongroom_protocol::tls::ca::IssueRequest;
     use strongroom_protocol::tls::https_connector;
     use strongroom_protocol::tls::testing::TestCa;
+    use strongroom_values::ids::Role;
     use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;

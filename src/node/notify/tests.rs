@@ -5,14 +5,14 @@ use std::time::{Duration, SystemTime};
 use serde_json::Value;
 use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
 use strongroom_domain::audit::notify::NotifyAction;
-use strongroom_domain::audit::{AuditEvent, line};
+use strongroom_domain::audit::{AuditEvent, AuditRecord, line};
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::{AuditRecord, Event};
+use strongroom_domain::latest::Event;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing::{TestReplica, day};
-use strongroom_domain::values::ids::{Role, Timestamp};
+use strongroom_values::ids::{Role, Timestamp};
 
 use super::courier::Batch;
 use super::message::{Message, plain};
@@ -84,7 +84,7 @@ fn the_message_about_an_unusual_recovery_names_the_next_step() {
     let event = Event::Added(AddedEvent::UnusualRecovery {
         machine: "PC-7".parse().unwrap(),
         cause: RecoveryCause::AfterChange,
-        recovered_at: strongroom_domain::values::ids::Timestamp(1),
+        recovered_at: strongroom_values::ids::Timestamp(1),
         group: Some("pilot".to_owned()),
     });
     let message = Message::of(&AuditRecord { event, ..records().next().unwrap() });
@@ -102,7 +102,7 @@ fn the_message_about_an_unusual_recovery_names_the_next_step() {
 fn approvers_are_told_what_waits_and_that_the_control_is_off() {
     use strongroom_domain::latest::AddedEvent;
     use strongroom_domain::testing::identity;
-    use strongroom_domain::values::ids::RequestId;
+    use strongroom_values::ids::RequestId;
 
     let text = |event: AddedEvent, name: &str| {
         let message = Message::of(&AuditRecord { event: Event::Added(event), ..records().next().unwrap() });
@@ -136,7 +136,7 @@ fn programs_get_the_very_line_of_an_export_in_one_frame() {
         (&read["type"], &read["data"]["details"]["reason"]),
         (&"strongroom.approval_asked".into(), &HOSTILE.into())
     );
-    assert!(body.contains(&message.line) && line::link(&message.line).unwrap().genuine);
+    assert!(body.contains(&message.line) && strongroom_trail::line::link(&message.line).unwrap().genuine);
     let frame = syslog::frame(&sender(), &message);
     let (length, text) = frame.split_once(' ').unwrap();
     assert_eq!(length.parse(), Ok(text.len()));

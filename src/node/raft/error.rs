@@ -5,14 +5,14 @@ use std::time::Duration;
 use strongroom_domain::latest::Denial;
 use strongroom_domain::reports::lookup::LookupError;
 use strongroom_domain::state::StateError;
-use strongroom_domain::values::ids::{Invalid, NodeId};
-use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::wording;
 use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
 use strongroom_store::journal::JournalError;
 use strongroom_store::quarantine::Quarantine;
 use strongroom_util::error::chain;
+use strongroom_values::ids::{Invalid, NodeId};
+use strongroom_values::refusal::Refusal;
 
 use super::admission::clock_skew::Skew;
 use super::membership::{Obstacle, Refused};

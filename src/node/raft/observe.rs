@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
-use strongroom_domain::values::ids::NodeId;
 use strongroom_store::digest::Digest;
+use strongroom_values::ids::NodeId;
 
 use super::node::Node;
 use super::storage::HeldLog;

@@ -6,10 +6,11 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::latest::{Answer, Command};
+use strongroom_domain::command::Command;
+use strongroom_domain::latest::Answer;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_store::format::{self, Payload};
+use strongroom_values::ids::NodeId;
 use uuid::Uuid;
 
 /// The [`Command`]s of a log entry. Each one is encoded once, by the node that received it, and decoded when

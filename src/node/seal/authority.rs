@@ -5,8 +5,8 @@
 
 use std::sync::OnceLock;
 
-use strongroom_domain::values::ids::ClusterName;
 use strongroom_protocol::tls::ca::ClusterAuthority;
+use strongroom_values::ids::ClusterName;
 use zeroize::Zeroizing;
 
 use super::error::SealError;

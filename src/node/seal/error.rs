@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use strongroom_domain::values::ids::KeyId;
 use strongroom_util::shell;
+use strongroom_values::ids::KeyId;
 
 /// An error of this module. No variant holds or prints a secret.
 #[derive(Debug, thiserror::Error)]

@@ -15,9 +15,9 @@
 //! ```
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
-use strongroom_domain::values::ids::{ClusterId, KeyId, NodeId, RequestId};
-use strongroom_domain::values::sealed::Fingerprint;
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::ids::{ClusterId, KeyId, NodeId, RequestId};
+use strongroom_values::sealed::Fingerprint;
+use strongroom_values::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::keyring::Keyring;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process_group};
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::error::SealError;

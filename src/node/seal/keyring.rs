@@ -6,8 +6,8 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use aws_lc_rs::rand;
-use strongroom_domain::order::Order as _;
 use strongroom_protocol::tls::ca::ClusterAuthority;
+use strongroom_values::order::Order as _;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 

@@ -1,8 +1,8 @@
 //! Sealing: a stolen disk, log or backup does not give away a key.
 //!
-//! A plaintext enters this module as a [`Secret`](strongroom_domain::values::secret::Secret), at the node that received it. It
-//! leaves as a [`Sealed`](strongroom_domain::values::sealed::Sealed) record, a
-//! [`Fingerprint`](strongroom_domain::values::sealed::Fingerprint) or a custody proof. Only those are forwarded,
+//! A plaintext enters this module as a [`Secret`](strongroom_values::secret::Secret), at the node that received it. It
+//! leaves as a [`Sealed`](strongroom_values::sealed::Sealed) record, a
+//! [`Fingerprint`](strongroom_values::sealed::Fingerprint) or a custody proof. Only those are forwarded,
 //! replicated and stored.
 //!
 //! There are three layers of keys:

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
 use aws_lc_rs::hmac;
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::tls::DeviceKey;
 use strongroom_util::private_file::{self, PermissionRule};
+use strongroom_values::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::error::SealError;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use age::plugin::IdentityPluginV1;
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::error::SealError;

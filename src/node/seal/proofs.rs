@@ -2,7 +2,7 @@
 //! a removed offline identity.
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use super::keyring::Keyring;
 

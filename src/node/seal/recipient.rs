@@ -8,7 +8,7 @@ use aws_lc_rs::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree
 use aws_lc_rs::rand::SystemRandom;
 use data_encoding::{Encoding, Specification};
 use strongroom_domain::cluster::recipients::OFFLINE_RECIPIENT_MAX_BYTES;
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 use super::error::SealError;
 use super::plugin;

@@ -2,9 +2,9 @@
 
 use strongroom_domain::command::filing::KeyPlace;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::values::ids::{KeyId, MachineId};
-use strongroom_domain::values::sealed::Sealed;
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::ids::{KeyId, MachineId};
+use strongroom_values::sealed::Sealed;
+use strongroom_values::secret::Secret;
 
 use super::error::SealError;
 use super::keyring::Keyring;

@@ -25,10 +25,10 @@
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use aws_lc_rs::rand;
-use strongroom_domain::values::ids::{KeyId, MachineId, VolumeId};
-use strongroom_domain::values::sealed::Sealed;
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_values::ids::{KeyId, MachineId, VolumeId};
+use strongroom_values::sealed::Sealed;
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::SecretKind;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 

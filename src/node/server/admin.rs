@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::tls::{CertificateKind, Urgency, WebCertificate};
 use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
 use strongroom_store::metrics::StateWork;
+use strongroom_values::ids::Timestamp;
 
 use super::admin_http::Admin;
 use crate::duties::DutyStatus;

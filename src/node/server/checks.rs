@@ -16,12 +16,12 @@ use strongroom_domain::access::people::accounts::DirectoryRun;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::values::ids::Timestamp;
-use strongroom_domain::values::tally::HOUR_MS;
 use strongroom_protocol::tls::WebCertificate;
 use strongroom_protocol::tls::ca::CRL_FILE;
 use strongroom_util::net;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::tally::HOUR_MS;
 
 use crate::duties::{Duties, Failure, Schedule};
 use crate::service::failing::{

@@ -8,12 +8,12 @@ use std::path::PathBuf;
 
 use prost::Message as _;
 use strongroom_config::Config;
-use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::proto::Credential;
 use strongroom_protocol::tls::ca::is_root_certificate;
 use strongroom_protocol::tls::{CertificateFacts, DeviceKey, Replicated, Tls, TlsError, pem};
 use strongroom_store::directory::DataDir;
 use strongroom_util::private_file;
+use strongroom_values::ids::{Identity, Role};
 
 use super::{ServerError, identity, tls_paths};
 use crate::seal::{Keyring, NodeKey};

@@ -9,7 +9,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use strongroom_domain::values::ids::{Identity, Role};
+use strongroom_values::ids::{Identity, Role};
 use tokio::time::sleep;
 use tonic::Status;
 use tonic::server::NamedService;

@@ -27,15 +27,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use strongroom_config::{Config, DirectorySettings, NodeLimits, TrustedProxies};
-use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Initialize, Reply};
+use strongroom_domain::latest::{Credential, Source};
 use strongroom_domain::mutation;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterId, Identity, RequestId, Role};
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, WebTls};
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::log::LogOptions;
@@ -43,6 +41,7 @@ use strongroom_store::policy::SnapshotPolicy;
 use strongroom_store::state_store::StateStoreOptions;
 use strongroom_store::{StoreError, reserve};
 use strongroom_util::net;
+use strongroom_values::ids::{ClusterId, Identity, RequestId, Role};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -281,8 +280,8 @@ async fn initialize_node(
         request: RequestId(Uuid::new_v4()),
         at,
         by: tls.identity(),
-        source: Source { node: options.id, address: String::new() },
-        action: Action::Initialize(initialize),
+        source: Source::new(options.id, "").with(Credential::IssuedByHand),
+        action: Action::Initialize(initialize).into(),
     };
     node.membership.form_cluster().await?;
     match node.propose(&command).await?.reply {

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use sd_notify::NotifyState;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_util::task::{spawn, spawn_blocking};
+use strongroom_values::ids::NodeId;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 use strongroom_config::Config;
-use strongroom_domain::values::ids::{Invalid, Role};
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::tls::{CertificateKind, CredentialFile, Tls, TlsError, certificates_in};
 use strongroom_store::directory::{DataDir, Inspection, Owner};
 use strongroom_store::is_of_the_disk;
 use strongroom_util::error::chain;
+use strongroom_values::ids::{Invalid, Role};
 
 use super::identity::UNSEAL_ADVICE;
 use super::{ServerError, tls_paths};

@@ -6,21 +6,21 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use strongroom_config::Config;
 use strongroom_domain::access::credentials::invitations::NodeKeyRecord;
-use strongroom_domain::cluster::lineage::{Lineage, Origin, Standing};
+use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_domain::cluster::{NODES_MAX, NodeRecord};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows as _, StateError};
-use strongroom_domain::values::ids::{ClusterId, MachineId, NodeId};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_store::staging::Staging;
 use strongroom_util::error::chain;
 use strongroom_util::shell;
+use strongroom_values::ids::{ClusterId, MachineId, NodeId};
+use strongroom_values::lineage::{Origin, Standing};
 
 use super::{ServerError, credential, load_tls, member};
 use crate::backup::{self, BackupContents, BackupError, FirstMember};

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use strongroom_domain::values::ids::Identity;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::Identity;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A fixed number of slots. Clones share them.

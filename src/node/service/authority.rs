@@ -13,12 +13,10 @@ use strongroom_domain::access::credentials::invitations::{
 use strongroom_domain::cluster::NODES_MAX;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::command::Action;
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{DeviceId, RequestId};
 use strongroom_protocol::proto::{
     AdoptAuthorityRequest, AuthorityStatus, Credential, Directory, DirectoryRequest, ShowAuthorityRequest,
 };
@@ -27,12 +25,13 @@ use strongroom_protocol::tls::{DeviceKey, Related, TlsError, fingerprint};
 use strongroom_util::error::chain;
 use strongroom_util::mutex::lock;
 use strongroom_util::private_file;
+use strongroom_values::ids::{DeviceId, RequestId};
+use strongroom_values::order::Order as _;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::authz::Caller;
-use super::enrolment::not_issued;
-use super::enrolment::page_of_devices;
+use super::enrolment::{not_issued, page_of_devices};
 use super::{Service, ServiceError, now};
 use crate::duties::{Failure, Next};
 use crate::raft::consensus::AuthorityChange;

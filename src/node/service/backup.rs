@@ -61,7 +61,7 @@ impl Service {
         let caller = caller.clone();
         let answer = self.finish_anyway(async move {
             let (path, DrillOutcome { backup_index, keys_opened, fault }) =
-                backups.drill_with(&|action| caller.bulk_command(action)).await?;
+                backups.drill(&|action| caller.bulk_command(action)).await?;
             let (file, fault) = (path.display().to_string(), fault.unwrap_or_default());
             Ok(DrillResponse { node, file, backup_index, cluster_index, keys_opened, fault })
         });

@@ -15,9 +15,9 @@ use strongroom_domain::access::people::{Person, taken};
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::latest::Credential;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Role, UserName};
-use strongroom_domain::values::refusal::Refusal;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{Role, UserName};
+use strongroom_values::refusal::Refusal;
 
 use super::authz::Caller;
 use super::{Service, ServiceError, now};

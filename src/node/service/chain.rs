@@ -6,11 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit::{self, BrokenChain, ChainHead};
+use strongroom_domain::audit;
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::CheckpointsRequest;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_store::view::View;
+use strongroom_trail::{BrokenChain, ChainHead};
 use strongroom_util::mutex::lock;
 use utoipa::ToSchema;
 

@@ -11,8 +11,8 @@ use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::LastContact;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{NodeId, Role};
 use strongroom_protocol::proto::peer::SettingsSummary;
+use strongroom_values::ids::{NodeId, Role};
 use utoipa::ToSchema;
 
 use super::authz::Caller;

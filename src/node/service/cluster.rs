@@ -6,17 +6,16 @@ use futures_util::future::join_all;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Role, Timestamp};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::proto::{
     ClusterOrigin, FailingDuty, LocateMemberRequest, LocateMemberResponse, MemberProgress, MembershipChange,
     NodeStatus, OriginRequest, RotateKeyringRequest, RotateKeyringResponse, StatusRequest, StatusResponse,
     WarningStep,
 };
+use strongroom_values::ids::{NodeId, Role, Timestamp};
 
 use super::authz::Caller;
-use super::remedy::INVITE_EMERGENCY_DESK;
-use super::remedy::{Concern, Remedy, RemedyStep, TWO_HISTORIES};
+use super::remedy::{Concern, INVITE_EMERGENCY_DESK, Remedy, RemedyStep, TWO_HISTORIES};
 use super::serving::ResponseStream;
 use super::sessions::OtherServer;
 use super::{Service, ServiceError, failing, health, now, places, settings, wire};

@@ -8,8 +8,8 @@ use strongroom_domain::audit::journal::approvals::open_approvals;
 use strongroom_domain::audit::key_requests::{self, KeyRequest, RequestState};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{Identity, Role, VolumeId};
-use strongroom_domain::values::tally::DAY_MS;
+use strongroom_values::ids::{Identity, Role, VolumeId};
+use strongroom_values::tally::DAY_MS;
 use tokio::time::timeout;
 
 use super::authz::Caller;

@@ -10,13 +10,13 @@ use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::latest::{Cause, ComputerFacts};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::{LogPosition, Rows, StateError};
-use strongroom_domain::values::ids::{Identity, KeyId, Role, Timestamp, UserName};
-use strongroom_domain::values::tally::DAY_MS;
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{Freshness, RecoverResponse, RevealWarning};
 use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,
 };
+use strongroom_values::ids::{Identity, KeyId, LogPosition, Role, Timestamp, UserName};
+use strongroom_values::tally::DAY_MS;
 
 use super::authz::Caller;
 use super::recovery::SealedKey;
@@ -261,10 +261,10 @@ fn last_removal(rights: &ComputerFacts) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::keys::KeyState;
     use strongroom_domain::state::memory::Memory;
-    use strongroom_domain::values::sealed::{Fingerprint, Sealed};
-    use strongroom_domain::values::secrets::SecretKind;
+    use strongroom_values::key_state::KeyState;
+    use strongroom_values::sealed::{Fingerprint, Sealed};
+    use strongroom_values::secrets::SecretKind;
     use uuid::Uuid;
 
     use super::*;

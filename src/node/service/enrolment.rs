@@ -3,16 +3,13 @@
 use std::time::Duration;
 
 use strongroom_domain::access::credentials::enrolment::{
-    ComputerCertificate, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
+    DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
 };
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{DeviceId, EnrolmentKeyId, Identity, Invalid, MachineId, Role};
-use strongroom_domain::values::refusal::Refusal;
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::{
     Consistency, CreateEnrolmentKeyRequest, CreateEnrolmentKeyResponse, DeviceCertificate, EnrolRequest,
     EnrolledDevice, EnrolmentKeyFacts, ListDevicesRequest, ListDevicesResponse, ListEnrolmentKeysRequest,
@@ -21,6 +18,10 @@ use strongroom_protocol::proto::{
 };
 use strongroom_protocol::tls::ca::{DeviceAuthority, RequestedKey};
 use strongroom_protocol::tls::{EnrolmentKey, PeerCertificate, TlsError};
+use strongroom_values::certificates::ComputerCertificate;
+use strongroom_values::ids::{DeviceId, EnrolmentKeyId, Identity, Invalid, MachineId, Role};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::secret::Secret;
 
 use super::authz::Caller;
 use super::refusals::{DeviceAttempt, DeviceRequest};

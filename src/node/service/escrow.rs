@@ -3,18 +3,18 @@
 
 use strongroom_domain::access::names::domain_by;
 use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
 use strongroom_domain::command::{Action, Escrow, Escrowed, Reply};
 use strongroom_domain::latest::Denial;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{KeyId, MachineId, RequestId, Role};
 use strongroom_protocol::proto::{
-    self, EscrowRequest, ImportMachinesRequest, SalvageRequest, SalvageResponse,
+    self, EscrowRequest, EscrowResponse, ImportMachinesRequest, ImportMachinesResponse, SalvageRequest,
+    SalvageResponse,
 };
-use strongroom_protocol::proto::{EscrowResponse, ImportMachinesResponse};
 use strongroom_protocol::signed::Signed;
 use strongroom_protocol::signed::receipt::EscrowStatement;
+use strongroom_values::deposit::{Deposit, ImportedDeposit};
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Role};
 use tokio::time::{Instant, timeout_at};
 
 use super::authz::Caller;
@@ -164,7 +164,20 @@ impl Service {
         accepts_proof: bool,
     ) -> Result<proto::Receipt, ServiceError> {
         let cluster = self.node.cluster()?.ok_or(NodeError::NoCluster)?;
-        let statement = EscrowStatement::new(escrowed, cluster.id, self.tls.identity());
+        let node = self.tls.identity();
+        let statement = EscrowStatement {
+            cluster: cluster.id,
+            cluster_name: node.cluster.clone(),
+            term: escrowed.position.term,
+            index: escrowed.position.index,
+            machine: escrowed.machine.clone(),
+            volume: escrowed.volume.clone(),
+            key_id: escrowed.key_id,
+            fingerprint: escrowed.fingerprint,
+            at: escrowed.at,
+            already_escrowed: escrowed.already_escrowed,
+            node,
+        };
         let signed = if accepts_proof {
             self.group_signer.sign(statement, &self.tls).await
         } else {

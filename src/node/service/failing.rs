@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_protocol::proto::FailingDuty;
+use strongroom_values::ids::{NodeId, Timestamp};
 
 use super::remedy::{Fault, Remedy};
 use super::settings::nodes_text;

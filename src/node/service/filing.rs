@@ -4,11 +4,12 @@
 use strongroom_domain::access::approvals::request::Request;
 use strongroom_domain::apply::sealed_digest;
 use strongroom_domain::command::filing::{SealedCopy, SealingRequest};
-use strongroom_domain::command::{Reply, ResealedKey};
-use strongroom_domain::latest::{Answer, Command, Denial};
+use strongroom_domain::command::{Command, Reply, ResealedKey};
+use strongroom_domain::latest::{Answer, Denial};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::{LogPosition, StateError};
+use strongroom_domain::state::StateError;
 use strongroom_store::view::Transaction;
+use strongroom_values::ids::LogPosition;
 use tokio::time::Instant;
 
 use super::{Service, ServiceError};

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_protocol::proto::{NodeStatus, StatusResponse};
 use strongroom_protocol::tls::{CertificateKind, Urgency};
+use strongroom_values::ids::NodeId;
 
 use super::remedy::{Fault, Remedy};
 use crate::raft::admission::strays;

@@ -9,14 +9,11 @@ use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::cluster::NODES_MAX;
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::number_key;
 use strongroom_domain::state::{Rows as _, StateError};
-use strongroom_domain::values::ids::{DeviceId, Identity, Invalid, RequestId, Role};
-use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
 use strongroom_protocol::proto::{
@@ -27,6 +24,9 @@ use strongroom_protocol::proto::{
 };
 use strongroom_protocol::tls::ca::RequestedKey;
 use strongroom_store::view::View;
+use strongroom_values::ids::{DeviceId, Identity, Invalid, RequestId, Role};
+use strongroom_values::order::Order as _;
+use strongroom_values::refusal::Refusal;
 
 use super::authority::authority_in;
 use super::authz::{Caller, no_certificate};

@@ -6,11 +6,11 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::values::ids::Identity;
 use strongroom_protocol::proto::{
     AddRecipientRequest, ListRecipientsRequest, NodeStatus, RecipientFacts, RecipientList,
     RemoveRecipientsRequest,
 };
+use strongroom_values::ids::Identity;
 
 use super::authz::Caller;
 use super::remedy::{Fault, Remedy};

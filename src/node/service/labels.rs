@@ -12,8 +12,8 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{MachineId, RequestId, Role};
 use strongroom_store::view::View;
+use strongroom_values::ids::{MachineId, RequestId, Role};
 
 use super::authz::{Caller, current_import};
 use super::{Service, ServiceError, now};

@@ -7,17 +7,18 @@ use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, ImportOutcome, Reply};
 use strongroom_domain::latest::{Computer, Denial, StatedUsers};
-use strongroom_domain::machines::inventory::{Description, ImportedMachine};
-use strongroom_domain::machines::reported::facts::USERS_MAX;
-use strongroom_domain::machines::reported::words::MachineType;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{Invalid, MachineId};
-use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
-use strongroom_protocol::proto::{ImportMachinesResponse, WaitingUsers};
+use strongroom_protocol::proto::{
+    self, ImportMachinesRequest, ImportMachinesResponse, MachineAnswer, WaitingUsers,
+};
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::limits::USERS_MAX;
+use strongroom_values::words::MachineType;
 
 use super::authz::Caller;
 use super::error::{self, unexpected};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::{MemberProgress, MembershipChange, peer};
+use strongroom_values::ids::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;

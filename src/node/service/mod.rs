@@ -61,13 +61,11 @@ use std::time::Duration;
 
 pub use error::{ErrorKind, ServiceError};
 pub use serving::{NodeStreams, RequestStream, ResponseStream};
-use strongroom_domain::command::Reply;
-use strongroom_domain::latest::Command;
+use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::mutation::Mutation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::reports::waiting::WaitingExemptions;
-use strongroom_domain::values::ids::NodeId;
 pub use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 use strongroom_protocol::proto::Freshness;
 use strongroom_protocol::proto::peer::SettingsSummary;
@@ -75,6 +73,7 @@ use strongroom_protocol::signed::group::GroupSigner;
 use strongroom_protocol::tls::Tls;
 use strongroom_protocol::tls::ca::DeviceAuthority;
 use strongroom_store::view::View;
+use strongroom_values::ids::NodeId;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

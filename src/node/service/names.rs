@@ -6,7 +6,7 @@ use strongroom_domain::access::names::{resolve, sealed_for, speaks_for, with_dom
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Invalid, MachineId, UserName};
+use strongroom_values::ids::{Invalid, MachineId, UserName};
 
 use super::authz::Caller;
 use super::{Service, ServiceError};

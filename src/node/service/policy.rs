@@ -2,18 +2,18 @@
 
 use strongroom_domain::access::approvals::reveal::{Approval, DecideApproval};
 use strongroom_domain::audit::journal::{DegradedDecision, JournalEvent};
-use strongroom_domain::command::{Action, Reply, SetPolicy};
-use strongroom_domain::latest::{self, Command};
+use strongroom_domain::command::{Action, Command, Reply, SetPolicy};
+use strongroom_domain::latest;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{Invalid, RequestId};
 use strongroom_protocol::proto::{
     self as proto, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest,
     ListApprovalsResponse, SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
 };
+use strongroom_values::ids::{Invalid, RequestId};
 
 use super::authz::Caller;
 use super::error::{self, unexpected};

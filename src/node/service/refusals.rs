@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex};
 
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::latest::Source;
-use strongroom_domain::values::ids::{MachineId, is_plain};
-use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{MachineId, is_plain};
+use strongroom_values::secrets::check_is_none;
 
 use super::checkin::limit::HourlyLimit;
 use super::{ErrorKind, Service, ServiceError, now};

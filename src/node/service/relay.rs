@@ -21,8 +21,6 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::values::ids::{Identity, Invalid, KeyId, NodeId, UserName};
-use strongroom_domain::values::typed::lower;
 use strongroom_protocol::proto::peer::relay_request::Question;
 use strongroom_protocol::proto::peer::relay_response::Answer;
 use strongroom_protocol::proto::peer::{DescribeRequest, RelayRequest, RelayResponse, RelayedKey};
@@ -30,6 +28,8 @@ use strongroom_protocol::proto::{
     FindRequest, FindResponse, RecoverRequest, RecoverResponse, SearchRequest, SearchResponse,
 };
 use strongroom_store::format;
+use strongroom_values::ids::{Identity, Invalid, KeyId, NodeId, UserName};
+use strongroom_values::typed::lower;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 

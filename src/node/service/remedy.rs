@@ -1,9 +1,9 @@
 //! What to do about each warning of the status. The commands are those of a node that runs under systemd.
 
 use serde::Serialize;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::NodeStatus;
 pub use strongroom_protocol::proto::plain_identity;
+use strongroom_values::ids::NodeId;
 use utoipa::ToSchema;
 
 use super::failing::{DIRECTORY_IMPORT, SIGN_IN_SETTINGS};

@@ -4,12 +4,13 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::access::credentials::revocation::{ListHeading, ListRecord};
+use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord};
 use strongroom_domain::apply::check_list_fits;
 use strongroom_domain::command::Reply;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{ForeignAuthority, RevocationList, TrustAnchors};
 use strongroom_util::mutex::lock;
+use strongroom_values::certificates::ListHeading;
 
 use super::authz::Caller;
 use super::{Service, ServiceError, now};
@@ -118,7 +119,7 @@ impl Service {
         // One damaged list must not keep the others out.
         let (mut lists, mut damage) = (Vec::<Arc<[u8]>>::new(), Ok(()));
         for list in &stored {
-            match list.read(&view) {
+            match ListPart::join(&view, list) {
                 Ok(der) => lists.push(der.into()),
                 Err(error) => damage = Err(format!("{}: {error}", list.name)),
             }
@@ -219,7 +220,7 @@ impl Service {
         }
         let (node, own) = (self.node.clone(), list.clone());
         let store = on_own_thread(move || node.action_to_store(&own)).await?;
-        for part in heading.split(list.der()).skip(next) {
+        for part in ListPart::split(heading, list.der()).skip(next) {
             let committed = self.node.propose(&self.node.own_command(store(heading.clone(), part))).await?;
             self.node.wait_applied(committed.position.index).await?;
             match committed.reply {

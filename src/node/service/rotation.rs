@@ -1,20 +1,19 @@
 //! Key rotation on a device: which keys the device must replace, and its confirmation that it uses a new one.
 
-use strongroom_domain::command::{Action, ConfirmKey, Reply};
-use strongroom_domain::keys::{KeyRecord, KeyState, rotation};
-use strongroom_domain::latest::Command;
+use strongroom_domain::command::{Action, Command, ConfirmKey, Reply};
+use strongroom_domain::keys::{KeyRecord, rotation};
 use strongroom_domain::machines::reported::contact::is_contact_due;
 use strongroom_domain::machines::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateError;
-use strongroom_domain::values::ids::{Invalid, KeyId, Timestamp};
-use strongroom_protocol::proto::KeyInUse;
 use strongroom_protocol::proto::{
-    ConfirmKeyRequest, ConfirmKeyResponse, Consistency, RotationKey, RotationRequest, RotationResponse,
-    ShowKeyStatesRequest,
+    ConfirmKeyRequest, ConfirmKeyResponse, Consistency, KeyInUse, RotationKey, RotationRequest,
+    RotationResponse, ShowKeyStatesRequest,
 };
 use strongroom_store::view::{Transaction, View};
+use strongroom_values::ids::{Invalid, KeyId, Timestamp};
+use strongroom_values::key_state::KeyState;
 
 use super::authz::Caller;
 use super::error::unexpected;

@@ -8,26 +8,26 @@ use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use strongroom_domain::access::names::sealed_for;
-use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, missing};
-use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
+use strongroom_domain::apply::missing;
 use strongroom_domain::command::{Action, Escrow, Reply, SalvageOutcome, SalvagedKey};
-use strongroom_domain::keys::{KeyHistory, KeyRecord, KeyState};
+use strongroom_domain::keys::{KeyHistory, KeyRecord};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Identity, Invalid, KeyId, MachineId, Role, Timestamp, UserName};
-use strongroom_domain::values::refusal::Refusal;
-use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_protocol::proto::salvage_answer::Answer;
-use strongroom_protocol::proto::{self, SalvageAnswer, SalvageRequest, SalvageResponse};
 use strongroom_protocol::proto::{
-    ChangeAnswer, ChangeOutcome, SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest,
-    SalvageKeyringResponse,
+    self, ChangeAnswer, ChangeOutcome, SalvageAnswer, SalvageChangesRequest, SalvageChangesResponse,
+    SalvageKeyringRequest, SalvageKeyringResponse, SalvageRequest, SalvageResponse,
 };
 use strongroom_protocol::wording;
 use strongroom_store::view::View;
+use strongroom_values::deposit::{Deposit, ImportedDeposit};
+use strongroom_values::ids::{Identity, Invalid, KeyId, LogPosition, MachineId, Role, Timestamp, UserName};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::sealed::Fingerprint;
 use tokio::time::Instant;
 
 use super::authz::Caller;

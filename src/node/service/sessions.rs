@@ -16,12 +16,12 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{DeviceId, Identity, NodeId, Role, Timestamp};
 use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
 use strongroom_protocol::tls::PathSerials;
 use strongroom_util::mutex::lock;
 use strongroom_util::private_file;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::{DeviceId, Identity, NodeId, Role, Timestamp};
 use tokio::sync::watch;
 
 use super::authz::Caller;

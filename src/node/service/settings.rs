@@ -8,8 +8,8 @@ use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use serde_json::Value;
 use strongroom_config::{Config, DirectorySettings};
-use strongroom_domain::values::ids::{NodeId, Role};
 use strongroom_protocol::proto::peer::{DescribeResponse, SettingsSummary};
+use strongroom_values::ids::{NodeId, Role};
 
 /// The settings that make nodes give different answers, each after the section that a node needs to take part in the
 /// comparison. `*` stands for each receiver. Addresses, paths and limits may differ.

@@ -7,10 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_domain::access::credentials::source::SignInWay;
-use strongroom_domain::command::{Action, NoteSignIn};
-use strongroom_domain::latest::Command;
-use strongroom_domain::values::ids::Role;
+use strongroom_domain::command::{Action, Command, NoteSignIn};
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::Role;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 

@@ -1,7 +1,7 @@
 //! Logs: to standard error, as readable lines on a terminal and as JSON otherwise.
 //!
 //! Standard output is for results. Log lines contain ids and positions, never whole requests, so that no
-//! secret gets into them (see [`Secret`](strongroom_domain::values::secret::Secret)).
+//! secret gets into them (see [`Secret`](strongroom_values::secret::Secret)).
 //!
 //! All log lines of a request carry its [trace id](strongroom_protocol::metadata). Actions of people, refusals and new
 //! leaders are logged at `info`, the routine of agents at `debug`.
@@ -249,7 +249,7 @@ mod tests {
             ("strongroom=debug", "task leader operation peer flush round command"),
             ("strongroom_node::raft=debug", "task leader"),
             ("strongroom_node::raft::maintenance=off,strongroom_node::raft=debug", "leader"),
-            ("strongroom::cli=debug", "command"),
+            ("strongroom_cli=debug", "command"),
             ("strongroom_node::service=debug", "operation"),
         ] {
             let captured = Captured::default();
@@ -262,7 +262,7 @@ mod tests {
                 tracing::debug!(target: "strongroom_node::grpc::peer", "peer");
                 tracing::debug!(target: "strongroom_store::flusher", "flush");
                 tracing::debug!(target: "strongroom_agent::round", "round");
-                tracing::debug!(target: "strongroom::cli::server", "command");
+                tracing::debug!(target: "strongroom_cli::server", "command");
             });
             let bytes = captured.0.lock().unwrap().clone();
             let lines = serde_json::Deserializer::from_slice(&bytes).into_iter::<serde_json::Value>();

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use strongroom_domain::access::credentials::invitations::ProfileRecord;
 use strongroom_domain::access::credentials::source::Subject;
 use strongroom_domain::latest::Credential;
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::{Operation, allows};
-use strongroom_domain::values::ids::{ClusterName, DeviceId, Identity, Invalid, Role, UserName};
-use strongroom_domain::values::refusal::Refusal;
-use strongroom_domain::values::typed::lower;
 use strongroom_protocol::tls::PeerCertificate;
+use strongroom_values::ids::{ClusterName, DeviceId, Identity, Invalid, Role, UserName};
+use strongroom_values::order::Order as _;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::typed::lower;
 
 use super::http_request::HttpRequest;
 use crate::service::bindings::SignIn;

@@ -9,9 +9,9 @@ use axum::extract::{FromRequestParts as _, RawPathParams, Request};
 use axum::http::request::Parts;
 use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::latest::{Credential, Source};
-use strongroom_domain::values::ids::{Identity, Invalid, Role};
 use strongroom_protocol::tls::{ForeignDevice, PeerCertificate};
 use strongroom_util::opaque::OpaqueArc;
+use strongroom_values::ids::{Identity, Invalid, Role};
 
 use super::Web;
 use crate::service::authz::{Caller, credential_of};

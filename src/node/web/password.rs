@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use strongroom_config::DirectorySettings;
 use strongroom_directory::{AccountState, BindRefusal, Connection, Directory, DirectoryError, Member};
-use strongroom_domain::values::ids::Role;
-use strongroom_domain::values::typed::lower;
 use strongroom_protocol::tls::TlsError;
+use strongroom_values::ids::Role;
+use strongroom_values::typed::lower;
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::duties::Failure;

@@ -1,6 +1,6 @@
 //! Advice about choices that the operator may accept. The portal and the command line give the same.
 
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use super::NodeStatus;
 

@@ -3,7 +3,7 @@
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
 use utoipa::ToSchema;
 
 use super::{Freshness, RecoverResponse, ReportColumn};

@@ -2,11 +2,8 @@
 #![allow(missing_docs, clippy::all)]
 
 mod advice;
-pub mod computer_list;
-pub mod csv;
+mod deposit;
 pub mod json;
-pub mod key_list;
-mod notes;
 mod origin;
 mod refusal;
 mod status;

@@ -1,7 +1,7 @@
 //! The origin of a cluster on the wire.
 
-use strongroom_domain::cluster::lineage::{Fork, Origin, PREDECESSORS_MAX, Standing};
-use strongroom_domain::values::ids::{ClusterId, Invalid, Timestamp};
+use strongroom_values::ids::{ClusterId, Invalid, Timestamp};
+use strongroom_values::lineage::{Fork, Origin, PREDECESSORS_MAX, Standing};
 
 use super::{ClusterFork, ClusterOrigin};
 

@@ -12,7 +12,7 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::values::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
+use strongroom_values::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
 
 use super::json::{hash, text};
 use super::statement::{Signed, SignedBytes, Statement};
@@ -113,7 +113,7 @@ fn sha256(text: &str) -> [u8; 32] {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::values::ids::Role;
+    use strongroom_values::ids::Role;
     use uuid::Uuid;
 
     use super::*;

@@ -143,7 +143,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use futures_util::FutureExt as _;
-    use strongroom_domain::values::ids::Role;
+    use strongroom_values::ids::Role;
 
     use super::*;
     use crate::proto;

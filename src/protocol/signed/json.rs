@@ -1,7 +1,7 @@
 //! How the fields of signed statements are written in JSON, for `#[serde(with = …)]`.
 
 use data_encoding::HEXLOWER_PERMISSIVE;
-use strongroom_domain::values::sealed::Fingerprint;
+use strongroom_values::sealed::Fingerprint;
 
 /// Parses a fingerprint: 64 hexadecimal digits.
 pub fn parse_fingerprint(text: &str) -> Option<Fingerprint> {
@@ -89,7 +89,7 @@ pub(super) mod hash {
 /// A fingerprint, written as a [`hash`].
 pub(super) mod fingerprint {
     use serde::{Deserializer, Serializer};
-    use strongroom_domain::values::sealed::Fingerprint;
+    use strongroom_values::sealed::Fingerprint;
 
     pub(in crate::signed) fn serialize<S: Serializer>(value: &Fingerprint, to: S) -> Result<S::Ok, S::Error> {
         super::hash::serialize(&value.0, to)

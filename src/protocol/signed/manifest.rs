@@ -1,8 +1,7 @@
 //! The manifest of a backup: a node signs which state the file holds.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::cluster::backup::BackupPoint;
-use strongroom_domain::values::ids::{ClusterId, ClusterName, Identity, Timestamp};
+use strongroom_values::ids::{ClusterId, ClusterName, Identity, Timestamp};
 
 use super::json::{hash, text};
 use super::statement::{SignedBytes, Statement};
@@ -29,13 +28,6 @@ pub struct Manifest {
     /// The hash at the end of the snapshot, which covers the rest of it; hexadecimal in JSON.
     #[serde(with = "hash")]
     pub sha256: [u8; 32],
-}
-
-impl Manifest {
-    /// Its index and time.
-    pub fn point(&self) -> BackupPoint {
-        BackupPoint { index: self.index, at: self.at }
-    }
 }
 
 impl Statement for Manifest {

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::values::ids::Invalid;
 use strongroom_util::private_file::directory_of;
+use strongroom_values::ids::Invalid;
 
 use super::ca::{FileNames, cluster_of};
 use super::certificate::CertificateFacts;

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::values::ids::Identity;
+use strongroom_values::ids::Identity;
 use webpki::EndEntityCert;
 
 use super::certificate::leaf_facts;

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::values::ids::{Identity, Invalid};
+use strongroom_values::ids::{Identity, Invalid};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::error::CertificateFault;
@@ -37,7 +37,7 @@ pub struct CertificateFacts {
 
 impl CertificateFacts {
     /// The hash of its public key, as the state has it.
-    pub fn key_hash(&self) -> strongroom_domain::access::credentials::enrolment::PublicKeyHash {
+    pub fn key_hash(&self) -> strongroom_values::certificates::PublicKeyHash {
         super::ca::devices::public_key_hash(&self.public_key)
     }
 

@@ -1,16 +1,15 @@
 //! Computer certificates, as AD CS issues them to the members of a domain: one DNS name, and no identity.
 //!
-//! From a CA for agents only, such a certificate [enrols](strongroom_domain::access::credentials::enrolment) the machine of that name. In a
+//! From a CA for agents only, such a certificate enrols the machine of that name. In a
 //! handshake it counts like the certificate of an enrolment key: as an agent whose key pair is not enrolled.
 
 use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwap;
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::access::credentials::enrolment::ComputerCertificate;
-use strongroom_domain::apply::CERTIFICATE_NAME_MAX_BYTES;
-use strongroom_domain::values::ids::{ClusterName, DeviceId, Identity, MachineId, Role, Timestamp};
 use strongroom_util::opaque::OpaqueArc;
+use strongroom_values::certificates::{CERTIFICATE_NAME_MAX_BYTES, ComputerCertificate};
+use strongroom_values::ids::{ClusterName, DeviceId, Identity, MachineId, Role, Timestamp};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::ca::devices::public_key_hash;

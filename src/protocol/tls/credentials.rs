@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::ServerConfig;
 use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, SignatureScheme};
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::Role;
 use zeroize::Zeroizing;
 
 use super::ca::CLUSTER_AUTHORITIES_MAX;

@@ -1,4 +1,4 @@
-//! The device's side of [enrolment](strongroom_domain::access::credentials::enrolment): its key pair, its profile, and the enrolment key.
+//! The device's side of enrolment: its key pair, its profile, and the enrolment key.
 //!
 //! An enrolment key is one line, so that it fits any tool that distributes settings. Each part is DER in base64:
 //!
@@ -13,8 +13,8 @@ use std::path::Path;
 
 use data_encoding::BASE64;
 use rcgen::{CertificateParams, Issuer, KeyPair};
-use strongroom_domain::values::ids::{EnrolmentKeyId, Identity, Invalid};
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::ids::{EnrolmentKeyId, Identity, Invalid};
+use strongroom_values::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::bundle::pem_of;

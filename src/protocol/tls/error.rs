@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustls::{AlertDescription, CertificateError};
-use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, NodeId, Role};
 use strongroom_util::error::{causes, without_number};
 use strongroom_util::shell;
+use strongroom_values::ids::{ClusterName, Identity, Invalid, NodeId, Role};
 
 use super::calendar;
 

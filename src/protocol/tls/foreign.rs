@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::access::credentials::enrolment::ComputerCertificate;
-use strongroom_domain::values::ids::DeviceId;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::certificates::ComputerCertificate;
+use strongroom_values::ids::DeviceId;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::ca::devices::public_key_hash;

@@ -136,7 +136,7 @@ impl rcgen::SigningKey for Requester<'_> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::values::ids::Role;
+    use strongroom_values::ids::Role;
 
     use super::*;
     use crate::tls::DeviceKey;

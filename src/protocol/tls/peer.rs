@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rustls::CommonState;
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::access::credentials::enrolment::{ComputerCertificate, PublicKeyHash};
-use strongroom_domain::values::ids::{ClusterName, DeviceId, Identity, Role};
+use strongroom_values::certificates::{ComputerCertificate, PublicKeyHash};
+use strongroom_values::ids::{ClusterName, DeviceId, Identity, Role};
 use tokio::sync::Notify;
 
 use super::certificate::leaf_facts;

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::access::credentials::enrolment::PublicKeyHash;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::certificates::PublicKeyHash;
+use strongroom_values::ids::NodeId;
 
 use super::{Replicated, Tls, TrustAnchors};
 

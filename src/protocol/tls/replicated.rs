@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::access::credentials::enrolment::PublicKeyHash;
-use strongroom_domain::values::ids::{Identity, NodeId, Role};
 use strongroom_util::mutex::lock;
+use strongroom_values::certificates::PublicKeyHash;
+use strongroom_values::ids::{Identity, NodeId, Role};
 
 use super::credentials::{Credentials, Files};
 use super::{DeviceKey, Related, Tls, TlsError, TlsPaths};

@@ -10,10 +10,10 @@
 use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, TrustAnchor};
-use strongroom_domain::access::credentials::revocation::{
+use strongroom_values::certificates::{
     DELTA_MARK, LIST_NAME_MAX_BYTES, ListHeading, ListScope, ListVersion, list_digest, list_scope,
 };
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
 use x509_parser::num_bigint::BigUint;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, ParsedExtension, X509Certificate};
 

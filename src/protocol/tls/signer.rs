@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use strongroom_domain::values::ids::Identity;
+use strongroom_values::ids::Identity;
 
 use super::credentials::Credentials;
 use super::{SigningTime, Tls, TlsError, unix_now};
@@ -43,7 +43,7 @@ impl From<Option<u64>> for SigningTime {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::values::ids::Role;
+    use strongroom_values::ids::Role;
 
     use crate::tls::testing::TestCa;
 

@@ -3,11 +3,15 @@
 
 use std::path::PathBuf;
 
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::{ClusterId, KeyId, Role, Timestamp};
+use strongroom_values::sealed::Fingerprint;
 use tempfile::TempDir;
+use uuid::Uuid;
 
 use super::ca::{Authority, CA_CERTIFICATE_FILE, IssueRequest, Issued};
 use super::{Tls, TlsPaths};
+use crate::clock::unix_now;
+use crate::signed::receipt::EscrowStatement;
 
 /// A CA in a temporary directory, which also takes the files that it issues.
 pub struct TestCa {
@@ -40,5 +44,23 @@ impl TestCa {
 
     pub fn ca_pem(&self) -> Vec<u8> {
         std::fs::read(self.place("ca").join(CA_CERTIFICATE_FILE)).unwrap()
+    }
+}
+
+/// What the holder of `tls` would state about a key of `PC-0001` that was escrowed just now.
+pub fn escrow_statement(tls: &Tls) -> EscrowStatement {
+    let node = tls.identity();
+    EscrowStatement {
+        cluster: ClusterId(Uuid::from_u128(0xc1)),
+        cluster_name: node.cluster.clone(),
+        term: 3,
+        index: 42,
+        machine: "PC-0001".parse().expect("a machine"),
+        volume: "C:".parse().expect("a volume"),
+        key_id: KeyId(Uuid::from_u128(0x1234)),
+        fingerprint: Fingerprint([7; 32]),
+        at: Timestamp(unix_now() * 1_000 + 123),
+        already_escrowed: false,
+        node,
     }
 }

@@ -1,4 +1,4 @@
-//! The token of an [invitation](strongroom_domain::access::credentials::invitations): one word that can be pasted into a command.
+//! The token of an invitation: one word that can be pasted into a command.
 //!
 //! ```text
 //! srt1.BASE64URL(the message InvitationToken, then the first 4 bytes of its SHA-256)
@@ -10,8 +10,8 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::BASE64URL_NOPAD;
 use prost::Message as _;
-use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, RequestId, Role};
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::ids::{ClusterName, Identity, Invalid, RequestId, Role};
+use strongroom_values::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::ca::cluster::pinned;

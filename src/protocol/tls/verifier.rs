@@ -20,9 +20,9 @@ use rustls::server::{NoServerSessionStorage, ServerConfig};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
-use strongroom_domain::access::credentials::enrolment::ComputerCertificate;
-use strongroom_domain::values::ids::{ClusterName, Role};
 use strongroom_util::mutex::lock;
+use strongroom_values::certificates::ComputerCertificate;
+use strongroom_values::ids::{ClusterName, Role};
 
 use super::certificate::leaf_facts;
 use super::error::{CertificateFault, TlsError};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use strongroom_domain::order::Order as _;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::order::Order as _;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

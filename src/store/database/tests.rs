@@ -4,12 +4,11 @@ use std::fs;
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
-use strongroom_domain::apply::apply;
 use strongroom_domain::command::{Action, Escrow, Reply};
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing;
-use strongroom_domain::values::ids::Role;
+use strongroom_domain::testing::apply;
+use strongroom_values::ids::{LogPosition, Role};
 use tempfile::TempDir;
 
 use super::*;

@@ -36,7 +36,7 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::values::ids::{ClusterName, NodeId};
+use strongroom_values::ids::{ClusterName, NodeId};
 use uuid::Uuid;
 
 use super::files::{create_dir, lock_file, read_if_present, write_durably};

@@ -12,7 +12,8 @@ use bincode::error::DecodeError;
 use bytes::{Buf, BufMut, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use strongroom_domain::latest::{Command, StoredCommand};
+use strongroom_domain::command::Command;
+use strongroom_domain::latest::StoredCommand;
 
 /// The version written, and the newest one that is read.
 pub const VERSION: u8 = 1;

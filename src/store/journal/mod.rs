@@ -33,13 +33,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit::ChainHead;
 use strongroom_domain::audit::journal::degraded::PendingEntries;
 use strongroom_domain::audit::journal::many::JOURNALLED_MAX;
-use strongroom_domain::audit::journal::{JournalEntry, JournalEvent, JournalPlace};
+use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
 use strongroom_domain::mutation::Mutation;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_trail::ChainHead;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{JournalPlace, NodeId, Timestamp};
 use uuid::Uuid;
 
 use self::peers::PeerEntries;

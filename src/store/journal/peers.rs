@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::journal::JournalEntry;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use super::{FILE_MAX_BYTES, JOURNALLED_MAX, JournalError, MANY_MAX_BYTES, TOLD_ENTRIES_MAX};
 use crate::format;

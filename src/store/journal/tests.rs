@@ -3,9 +3,8 @@ use std::fs;
 use proptest::prelude::*;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::audit::journal::{DegradedAsk, DegradedReveal, Knowledge};
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{KeyId, RequestId};
-use strongroom_domain::values::refusal::Refusal;
+use strongroom_values::ids::{KeyId, LogPosition, RequestId};
+use strongroom_values::refusal::Refusal;
 use tempfile::TempDir;
 
 use super::*;

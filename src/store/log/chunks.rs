@@ -6,7 +6,7 @@ use std::io::{self, BufReader};
 use raft_log::api::raft_log_writer::RaftLogWriter as _;
 use raft_log::codeq::{Decode as _, Span as _};
 use raft_log::{RaftLogRecord, WALRecord};
-use strongroom_domain::state::LogPosition;
+use strongroom_values::ids::LogPosition;
 
 use super::Log;
 use super::wal::{LogId, Wal};

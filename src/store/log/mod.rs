@@ -32,9 +32,8 @@ use bytes::Bytes;
 use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::{Config, RaftLog};
 use strongroom_domain::mutation::Mutation;
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::{LogPosition, NodeId};
 
 use self::settle::settle;
 use self::shared::{SharedLog, holds, next_index, state_of};

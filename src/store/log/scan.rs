@@ -10,7 +10,7 @@ use bytes::{Buf as _, Bytes};
 use raft_log::chunked_wal::Config;
 use raft_log::codeq::Decode as _;
 use raft_log::{RaftLogAction, RaftLogRecord, WALRecord};
-use strongroom_domain::state::LogPosition;
+use strongroom_values::ids::LogPosition;
 
 use super::StoredVote;
 use super::shared::next_index;

@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use raft_log::RaftLog;
-use strongroom_domain::state::LogPosition;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::LogPosition;
 
 use super::wal::{EntryBytes, FirstError, LogId, OnFlush, Wal};
 use super::{LogState, QUEUE_MAX_BYTES, QUEUE_MAX_FLUSHES};

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use raft_log::codeq::{Decode, Encode};
-use strongroom_domain::state::LogPosition;
+use strongroom_values::ids::LogPosition;
 
 use super::StoredVote;
 use crate::format::VALUE_MAX_BYTES;

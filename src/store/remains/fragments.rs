@@ -12,8 +12,8 @@ use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::state::{Row, Table};
-use strongroom_domain::values::ids::KeyId;
-use strongroom_domain::values::sealed::Fingerprint;
+use strongroom_values::ids::KeyId;
+use strongroom_values::sealed::Fingerprint;
 
 use super::sectors::search;
 use crate::block::Block;

@@ -26,7 +26,7 @@ use std::path::Path;
 use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::LostChange;
-use strongroom_domain::state::LogPosition;
+use strongroom_values::ids::LogPosition;
 
 pub use self::fragments::Fragments;
 use self::states::States;

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::LogPosition;
+use strongroom_values::ids::LogPosition;
 use uuid::Uuid;
 
 use super::Remains;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
-use strongroom_domain::state::LogPosition;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::LogPosition;
 
 use super::{BUFFER_BYTES, HASH_BYTES, HEADER_MAX_BYTES, KEY_MAX_BYTES, MAGIC};
 use crate::StoreError;

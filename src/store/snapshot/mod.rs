@@ -22,13 +22,12 @@ mod replace;
 mod rows;
 pub(crate) mod write;
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::{fs, io};
 
-use strongroom_domain::state::LogPosition;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::LogPosition;
 use tokio::sync::watch;
 
 pub use self::file::SnapshotFile;

@@ -1,6 +1,6 @@
 //! Replacing the snapshots of a wrong state by a peer's.
 
-use strongroom_domain::state::LogPosition;
+use strongroom_values::ids::LogPosition;
 
 use super::{SnapshotFile, Snapshots, file_name, sync_dir};
 use crate::StoreError;

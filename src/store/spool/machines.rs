@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use strongroom_domain::compliance::CompliancePolicyRecord;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
-use strongroom_domain::latest::{self, AgentRecord};
+use strongroom_domain::latest::AgentRecord;
 use strongroom_domain::machines::reported::ComplianceChange;
 use strongroom_domain::machines::reported::history::AROUND_MAX;
 use strongroom_domain::policy::PolicyRecord;
@@ -21,7 +21,7 @@ use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::{Bundle, without_secrets};
 use strongroom_domain::state::growth::{AddedRow as _, Hosted};
 use strongroom_domain::state::{StateError, Table};
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
 
 use super::file::SpoolRecord;
 use super::sort::{Sorted, Sorter};
@@ -242,7 +242,7 @@ pub struct Bundles {
 }
 
 impl Bundles {
-    fn bundle(&mut self, id: &[u8], machine: &[u8]) -> Result<latest::Bundle, StoreError> {
+    fn bundle(&mut self, id: &[u8], machine: &[u8]) -> Result<Bundle, StoreError> {
         // In other tables, the keys of a machine's rows begin with this.
         let prefix = [id, &[0]].concat();
         let is_of_machine = |key: &[u8]| key.starts_with(&prefix);
@@ -262,13 +262,13 @@ impl Bundles {
             changes.push(decoded(Table::ComplianceChange, &value)?);
         }
         let machine = decoded(Table::Machine, machine)?;
-        let released = Bundle { machine, access, inventory, contact, compliance, exemption, keys, changes };
-        Ok(latest::Bundle { released: released.with_last_times(), agent })
+        Ok(Bundle { machine, access, inventory, contact, compliance, exemption, keys, changes, agent }
+            .with_last_times())
     }
 }
 
 impl Iterator for Bundles {
-    type Item = Result<latest::Bundle, StoreError>;
+    type Item = Result<Bundle, StoreError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let machine = self.machines.next()?;

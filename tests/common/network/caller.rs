@@ -4,8 +4,8 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::Layout;
+use strongroom_values::ids::NodeId;
 
 /// The columns of the kernel's table of connections that are looked at: its own end, the other end, the socket.
 const LOCAL: usize = 1;

@@ -28,8 +28,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::{Layout, NodePlan};
+use strongroom_values::ids::NodeId;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 

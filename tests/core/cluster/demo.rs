@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::Command;
 
 use strongroom_agent::has_cryptsetup;
-use strongroom_domain::values::ids::KeyId;
 use strongroom_local_cluster::LocalCluster;
 use strongroom_protocol::proto::FindRequest;
+use strongroom_values::ids::KeyId;
 
 use crate::common::*;
 

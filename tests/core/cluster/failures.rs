@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use strongroom_client::ClientError;
-use strongroom_domain::audit::ChainHead;
+use strongroom_trail::ChainHead;
 
 use crate::common::steps::{done, escrow, ids, peer, repeat, wait_for_feature_level};
 use crate::common::*;

@@ -4,27 +4,25 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use strongroom_domain::audit::ChainHead;
 use strongroom_domain::audit::journal::JournalEntry;
-use strongroom_domain::command::Escrowed;
-use strongroom_domain::keys::KeyState;
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{ClusterId, Role, Timestamp};
-use strongroom_domain::values::sealed::Fingerprint;
-use strongroom_domain::values::secret::Secret;
 use strongroom_node::seal::{Keyring, NodeKey};
 use strongroom_protocol::signed::checkpoint::Checkpoint;
-use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag,
 };
+use strongroom_protocol::signed::receipt::{EscrowStatement, Receipt};
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_protocol::tls::testing::escrow_statement;
 use strongroom_protocol::tls::{CertificateFacts, RevocationFile, Tls, TlsPaths, TrustAnchors};
 use strongroom_store::format;
 use strongroom_store::journal::{Journal, JournalError};
 use strongroom_store::log::{Log, LogOptions, StoredVote};
 use strongroom_store::quarantine::QuarantineNote;
 use strongroom_store::snapshot::Snapshots;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{ClusterId, LogPosition, Role, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::secret::Secret;
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -242,17 +240,8 @@ fn a_receipt_or_checkpoint_that_was_changed_does_not_verify() {
     let (trust, cluster) = (signers.trust(), ClusterId(Uuid::from_u128(1)));
     let at = Timestamp(signers.tls.not_before() * 1_000 + 60_000);
     let position = LogPosition { term: 3, index: 42 };
-    let escrowed = Escrowed {
-        position,
-        machine: "PC-1".parse().unwrap(),
-        volume: "C:".parse().unwrap(),
-        key_id: strongroom_domain::values::ids::KeyId(Uuid::from_u128(2)),
-        fingerprint: Fingerprint([9; 32]),
-        at,
-        already_escrowed: false,
-        keys_left: Some(7),
-    };
-    let receipt = Receipt::sign(&escrowed, cluster, &signers.tls).unwrap();
+    let receipt =
+        Receipt::new(EscrowStatement { at, ..escrow_statement(&signers.tls) }, &signers.tls).unwrap();
     receipt.verify(&trust).unwrap();
     let receipts = vec![serde_json::to_vec_pretty(&receipt).unwrap()];
     fuzz("receipts", 600, SIGNED, receipts.clone(), |bytes| {
@@ -275,10 +264,10 @@ fn a_receipt_or_checkpoint_that_was_changed_does_not_verify() {
         index: position.index,
         audit_sequence: Some(7),
         journal: None,
-        key_id: escrowed.key_id,
-        machine: escrowed.machine,
-        volume: escrowed.volume,
-        fingerprint: escrowed.fingerprint,
+        key_id: receipt.key_id,
+        machine: receipt.machine.clone(),
+        volume: receipt.volume.clone(),
+        fingerprint: receipt.fingerprint,
         state: KeyState::Active,
         to: "spiffe://acme/helpdesk/d01".parse().unwrap(),
         user: Some(r"CORP\d02".parse().unwrap()),

@@ -9,12 +9,12 @@ use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
 use strongroom_domain::audit::journal::{JournalEntry, ReconciledEntry};
 use strongroom_domain::audit::{AuditRecord, Heads};
 use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom_domain::command::Reply;
 use strongroom_domain::command::requests::{RequestRow, RequestSlot};
-use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::compliance::exemption::ExemptionTally;
 use strongroom_domain::compliance::{CompliancePolicyRecord, Exemption};
 use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
-use strongroom_domain::latest::{self, Answer, StoredCommand};
+use strongroom_domain::latest::{Answer, StoredCommand};
 use strongroom_domain::machines::inventory::InventoryRecord;
 use strongroom_domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
@@ -81,7 +81,7 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         ReconciledEntry,
         ResealRecord,
         AuditRecord,
-        latest::AuditRecord,
+        AuditRecord,
         RequestRow,
         RequestSlot,
         RevealTally,
@@ -106,7 +106,6 @@ fn a_log_record_is_refused_or_round_trips() {
     });
     let commands = golden(&["command "]);
     fuzz("commands", 2_000, VALUE, commands, |bytes| {
-        assert_round_trips::<Command>(bytes);
         assert_round_trips::<StoredCommand<'_>>(bytes);
         // As another node passes it on.
         drop(Forwarded::decode(bytes.to_vec().into()));
@@ -155,7 +154,7 @@ fn a_false_length_causes_no_large_allocation() {
                 drop(format::decode::<Vec<u64>>(bytes));
                 drop(format::decode::<Vec<Vec<String>>>(bytes));
                 drop(format::decode::<KeyringRecord>(bytes));
-                drop(format::decode::<Command>(bytes));
+                drop(format::decode::<StoredCommand<'_>>(bytes));
                 drop(Block::unpack(&bytes[1..]));
             };
             crate::bounded(VALUE, &bytes, check).unwrap();

@@ -6,17 +6,20 @@ use std::io::Cursor;
 use std::path::Path;
 use std::str::FromStr;
 
-use strongroom::import::{self, ImportDefaults, ImportFormat, LINE_MAX_BYTES};
 use strongroom_client::EndpointAddress;
 use strongroom_config::Config;
 use strongroom_domain::audit::{AuditRecord, line};
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::machines::reported::MachineReport;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::values::ids::{ClusterName, Identity, KeyId, MachineId, UserName, VolumeId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{self, SecretKind, bitlocker, filevault, luks};
+use strongroom_import as import;
+use strongroom_import::{ImportDefaults, ImportFormat, LINE_MAX_BYTES};
 use strongroom_store::format;
+use strongroom_trail::line::link;
+use strongroom_values::ids::{ClusterName, Identity, KeyId, MachineId, UserName, VolumeId};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets;
+use strongroom_values::secrets::{SecretKind, bitlocker, filevault, luks};
 
 use crate::{Bound, SMALL, fuzz};
 
@@ -116,20 +119,19 @@ fn reports() -> Vec<Vec<u8>> {
 #[test]
 fn a_line_of_an_export_is_refused_or_not_genuine_or_reads_back() {
     let lines = crate::formats::golden(&["row audit "]);
-    let lines = lines.iter().map(|bytes| line::render(&format::decode::<AuditRecord>(bytes).unwrap()));
+    let lines = lines.iter().map(|bytes| format::decode::<AuditRecord>(bytes).unwrap().line());
     let lines: Vec<Vec<u8>> = lines.map(String::into_bytes).collect();
     let whole: Vec<Vec<u8>> = lines.clone();
     fuzz("lines of an export", 1_500, SMALL, lines, |bytes| {
         let text = String::from_utf8_lossy(bytes);
-        let Ok(stated) = line::parse(&text) else { return };
-        if stated.genuine {
-            assert_eq!(line::render(&stated.record), text, "byte for byte");
+        if let (Ok((record, _)), true) = (line::read(&text), link(&text).is_ok_and(|link| link.genuine)) {
+            assert_eq!(record.line(), text, "byte for byte");
         }
     });
     let longest = whole.iter().max_by_key(|line| line.len()).expect("lines");
     for (bit, damaged) in crate::flipped(longest) {
         let Ok(text) = String::from_utf8(damaged) else { continue };
-        assert!(line::parse(&text).is_err() || !line::parse(&text).unwrap().genuine, "bit {bit}");
+        assert!(!link(&text).is_ok_and(|link| link.genuine), "bit {bit}");
     }
 }
 

@@ -15,6 +15,18 @@ fn the_client_and_the_agent_build_without_the_server() {
 }
 
 #[test]
+fn the_client_builds_without_the_rules_and_the_stored_rows() {
+    let mut own = libraries("strongroom-client");
+    own.retain(|library| library.starts_with("strongroom"));
+    own.sort();
+    own.dedup();
+    assert_eq!(
+        own,
+        ["client", "protocol", "trail", "util", "values"].map(|name| format!("strongroom-{name}"))
+    );
+}
+
+#[test]
 fn the_tests_build_no_library_of_the_program_with_other_features() {
     // A build script can use a library with the program's features, and so hide a change. The first pass leaves those out.
     for edges in ["normal,no-proc-macro", "normal,build"] {

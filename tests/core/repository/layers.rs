@@ -63,9 +63,7 @@ fn paths(source: &str, root: &str) -> Vec<String> {
 
 /// The modules directly below `root`, such as `crate::`, that a source names. The source lies `depth` modules below that root.
 fn imports(source: &str, root: &str, depth: usize) -> Vec<String> {
-    // A released path is exported where it once was. That is no use of it.
-    let source = code(source).filter(|line| !line.starts_with("pub use crate::released::"));
-    let source = source.collect::<Vec<_>>().join("\n");
+    let source = code(source).collect::<Vec<_>>().join("\n");
     let all = [paths(&source, root), paths(&source, &"super::".repeat(depth))].concat();
     all.iter().filter_map(|path| path.split("::").next()).map(str::to_owned).collect()
 }
@@ -198,21 +196,5 @@ fn the_web_port_does_not_name_grpc() {
     for path in files(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/node/web")) {
         let text = fs::read_to_string(&path).expect("a source");
         assert!(!text.contains("tonic::") && !text.contains("crate::grpc"), "{}", path.display());
-    }
-}
-
-/// The released forms pass over added events or fail on them, and the compiler would not object.
-#[test]
-fn a_node_reads_the_audit_trail_in_its_latest_form() {
-    for path in files(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/node")) {
-        let text = fs::read_to_string(&path).expect("a source");
-        for statement in code(&text).collect::<String>().split(';') {
-            let imports_record = statement.starts_with("use ") && statement.contains("AuditRecord");
-            let is_released = (imports_record && !statement.contains("::latest::"))
-                || ["lookup::audit(", "line::parse(", "expiry::due(", "window.next_page("]
-                    .iter()
-                    .any(|call| statement.contains(call));
-            assert!(!is_released, "{}: {statement}", path.display());
-        }
     }
 }

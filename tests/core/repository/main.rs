@@ -5,5 +5,6 @@ mod commands;
 mod documented;
 mod duties;
 mod layers;
+mod library;
 mod mutations;
 mod pages;

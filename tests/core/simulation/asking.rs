@@ -12,12 +12,12 @@ use openraft::{AsyncRuntime as _, ReadPolicy};
 use strongroom_domain::command::Command;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{KeyId, NodeId, RequestId};
 use strongroom_node::raft::Committed;
 use strongroom_node::raft::consensus::APPLY_TIMEOUT;
 use strongroom_node::raft::leader::{PROPOSE_TIMEOUT, READ_TIMEOUT};
 use strongroom_node::raft::storage::log_store::position;
 use strongroom_node::raft::types::EncodedCommands;
+use strongroom_values::ids::{KeyId, NodeId, RequestId};
 use uuid::Uuid;
 
 use crate::host::Life;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use openraft::AsyncRuntime as _;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use crate::clients::Clients;
 use crate::host::{DatabaseFate, ELECTION_MAX_MS, Host};

@@ -1,16 +1,14 @@
 //! A simulated node with its disks and its clock. A "life" is the time from one start of the node to its next crash.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::{fs, io};
 
 use openraft::AsyncRuntime as _;
 use openraft::raft::VoteRequest;
 use strongroom_domain::command::{Action, Command};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Role, Timestamp};
 use strongroom_node::metrics::Metrics;
 use strongroom_node::raft::NodeOptions;
 use strongroom_node::raft::disk_loss::recovering::VotingState;
@@ -18,6 +16,7 @@ use strongroom_node::raft::storage::Storage;
 use strongroom_node::raft::types::Member;
 use strongroom_store::directory::DataDir;
 use strongroom_store::replaced::Replaced;
+use strongroom_values::ids::{NodeId, Role, Timestamp};
 use uuid::Uuid;
 
 use crate::disk::{Content, Disk};

@@ -8,15 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use strongroom_domain::audit::{self, AuditRecord, ChainHead};
+use strongroom_domain::audit;
+use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::memory::Memory;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_node::raft::storage::Storage;
 use strongroom_node::raft::storage::log_store::{log_id, position};
 use strongroom_node::raft::types::{LogId, Replies, Vote};
 use strongroom_store::digest::Digest;
 use strongroom_store::format;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::NodeId;
 
 use crate::disk::Content;
 use crate::rows;
@@ -193,7 +195,7 @@ impl Ledger {
             self.parted(format!("node {node} is not what a replay gives: {difference}"));
         }
         let heads = lookup::heads(&view).expect("read");
-        let records: Vec<AuditRecord> = lookup::audit(&view, 0, usize::MAX).expect("read");
+        let records: Vec<AuditRecord> = AuditRecord::after(&view, 0, usize::MAX).expect("read");
         let reached = audit::follow(&records, ChainHead::default());
         if reached != Ok(heads.audit) {
             self.parted(format!("node {node}: the audit chain leads to {reached:?}, not {:?}", heads.audit));

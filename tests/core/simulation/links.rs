@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime as _;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 use tokio::sync::oneshot;
 
 use crate::host::Life;

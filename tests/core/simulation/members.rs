@@ -10,7 +10,7 @@ use openraft::{AsyncRuntime as _, ChangeMembers};
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, AdmitNode, RemoveNode};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{NodeId, Role};
+use strongroom_values::ids::{NodeId, Role};
 
 use crate::clients::Clients;
 use crate::host::DatabaseFate;

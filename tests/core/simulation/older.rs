@@ -4,11 +4,10 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime as _;
@@ -16,11 +15,11 @@ use strongroom_domain::command::Action;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Role};
-use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_node::raft::disk_loss::recovering::VotingState;
 use strongroom_store::digest::Digest;
 use strongroom_store::replaced::Replaced;
+use strongroom_values::ids::{NodeId, Role};
+use strongroom_values::sealed::Fingerprint;
 
 use crate::clients::Clients;
 use crate::disk::Disk;

@@ -8,9 +8,10 @@ use strongroom_domain::command::{Escrowed, Revealed};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows;
-use strongroom_domain::values::ids::{KeyId, Timestamp};
-use strongroom_domain::values::sealed::Fingerprint;
+use strongroom_domain::state::growth::Grown;
 use strongroom_node::raft::Committed;
+use strongroom_values::ids::{KeyId, Timestamp};
+use strongroom_values::sealed::Fingerprint;
 
 /// See the module.
 #[derive(Default)]
@@ -109,7 +110,7 @@ impl Oracle {
                 return Some(format!("acknowledged was {told:?}, and it has {found:?}"));
             }
         }
-        let records = lookup::audit(rows, 0, usize::MAX).expect("read");
+        let records = AuditRecord::after(rows, 0, usize::MAX).expect("read");
         let on_record = of_reveals(&records);
         for (reason, records) in &on_record {
             let is_doubled = records.windows(2).any(|pair| is_a_repeat(pair[0].at, pair[1].at));
@@ -139,7 +140,7 @@ fn is_a_repeat(one: Timestamp, other: Timestamp) -> bool {
 fn of_reveals(records: &[AuditRecord]) -> BTreeMap<&str, Vec<&AuditRecord>> {
     let mut reveals = BTreeMap::<_, Vec<_>>::new();
     for record in records {
-        if let AuditEvent::Reveal { reason, denied: None, .. } = &record.event {
+        if let Grown::Released(AuditEvent::Reveal { reason, denied: None, .. }) = &record.event {
             reveals.entry(reason.as_str()).or_default().push(record);
         }
     }

@@ -9,15 +9,14 @@ use openraft::AsyncRuntime as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use strongroom_domain::command::Action;
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_node::raft::disk_loss::fork::{confirms, contradicts, follows_another, leads};
 use strongroom_node::raft::disk_loss::recovering::VotingState;
 use strongroom_node::raft::storage::log_store::{log_id, position};
 use strongroom_node::raft::types::{EncodedCommands, LogId, Vote};
 use strongroom_store::other_history::OtherHistory;
 use strongroom_store::watermark::{LogWatermark, Shortfall};
+use strongroom_values::ids::{LogPosition, NodeId};
 
 use crate::host::{DatabaseFate, ELECTION_MAX_MS, Life};
 use crate::runtime::SimRuntime;

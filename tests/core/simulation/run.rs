@@ -10,7 +10,7 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
 use strongroom_domain::command::Action;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Role};
+use strongroom_values::ids::{NodeId, Role};
 
 use crate::clients::Clients;
 use crate::mutation::Mutation;

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime as _;
-use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, missing};
+use strongroom_domain::apply::missing;
 use strongroom_domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::sealed::package_bytes;
 use strongroom_node::raft::disk_loss::recovering::VotingState;
 use strongroom_store::replaced::Replaced;
+use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
+use strongroom_values::sealed::package_bytes;
 
 use crate::host::Life;
 use crate::runtime::SimRuntime;

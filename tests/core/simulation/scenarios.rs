@@ -9,10 +9,10 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::EntryPayload;
 use openraft::{AsyncRuntime as _, ChangeMembers, Membership};
-use strongroom_domain::values::ids::NodeId;
 use strongroom_node::raft::disk_loss::terms::move_to_term;
 use strongroom_node::raft::storage::log_store::log_id;
 use strongroom_node::raft::types::Member;
+use strongroom_values::ids::NodeId;
 
 use crate::host::DatabaseFate;
 use crate::links::Links;

@@ -3,8 +3,8 @@
 
 use openraft::EntryPayload;
 use strongroom_domain::latest::StoredCommand;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_store::format;
+use strongroom_values::ids::Timestamp;
 
 use crate::types::Entry;
 

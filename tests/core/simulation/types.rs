@@ -2,8 +2,8 @@
 //! the same types as in `strongroom_node::raft::types`.
 
 use openraft::impls::leader_id_std;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_node::raft::types::{EncodedCommands, Member, Replies};
+use strongroom_values::ids::NodeId;
 
 use crate::replica::Replica;
 use crate::runtime::SimRuntime;

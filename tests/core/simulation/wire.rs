@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
-use openraft::AsyncRuntime as _;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
@@ -15,11 +14,11 @@ use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use strongroom_domain::values::ids::NodeId;
+use openraft::{AsyncRuntime as _, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use strongroom_node::raft::disk_loss::terms::move_to_term;
 use strongroom_node::raft::types::{Member, Snapshot, Vote};
 use strongroom_store::snapshot::SnapshotFile;
+use strongroom_values::ids::NodeId;
 
 use crate::host::Life;
 use crate::runtime::SimRuntime;

@@ -8,11 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_node::raft::storage::log_store::log_id;
 use strongroom_node::raft::types::LogId;
 use strongroom_store::watermark::LogWatermark;
+use strongroom_values::ids::{LogPosition, NodeId};
 use tempfile::TempDir;
 
 use crate::host::{Host, Life};

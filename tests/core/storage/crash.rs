@@ -4,15 +4,15 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use strongroom_domain::apply::apply;
 use strongroom_domain::command::Reply;
-use strongroom_domain::state::LogPosition;
+use strongroom_domain::testing::{apply, logged};
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::Payload;
 use strongroom_store::log::StoredVote;
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
+use strongroom_values::ids::LogPosition;
 
 use super::database::StoppedDatabase;
 use super::sample;
@@ -166,7 +166,7 @@ async fn applied_state_is_kept_when_the_log_has_lost_its_entries() {
     let last = node.next + 4;
     for index in node.next..=last {
         let command = sample::escrow(index, index);
-        let bytes = strongroom_store::format::encode(&command);
+        let bytes = strongroom_store::format::encode(&logged(&command));
         let state_store = node.storage.state_store.clone();
         let position = LogPosition { term: 1, index };
         tokio::task::spawn_blocking(move || {
@@ -364,7 +364,7 @@ async fn a_row_that_applying_cannot_read_is_healed_by_reopening() {
     }
     let node = Node::open(dir.path(), manual()).await.unwrap();
     let apply = |state_store: StateStore| {
-        let bytes = strongroom_store::format::encode(&sample::escrow(next, next));
+        let bytes = strongroom_store::format::encode(&logged(&sample::escrow(next, next)));
         let position = LogPosition { term: 1, index: next };
         tokio::task::spawn_blocking(move || {
             state_store.apply(position, Payload::Commands(vec![&bytes])).err()
@@ -417,7 +417,8 @@ async fn an_entry_takes_effect_as_a_whole_or_not_at_all() {
     assert_eq!(replies[1], replies[3]);
     node.assert_state();
 
-    let entry = [strongroom_store::format::encode(&sample::escrow(3, 3)), b"\x01\xff newer".to_vec()];
+    let entry =
+        [strongroom_store::format::encode(&logged(&sample::escrow(3, 3))), b"\x01\xff newer".to_vec()];
     let (state_store, position) =
         (node.storage.state_store.clone(), LogPosition { term: 1, index: node.next });
     let applied = tokio::task::spawn_blocking(move || state_store.apply(position, payload(&entry)));

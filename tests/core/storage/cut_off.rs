@@ -4,14 +4,13 @@ use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{KeyId, Role};
 use strongroom_node::raft::storage::log_store::log_id;
 use strongroom_node::raft::storage::state_machine::snapshot_of;
 use strongroom_store::cut_off::{CutOff, FILES_MAX};
 use strongroom_store::directory::DataDir;
 use strongroom_store::remains::Remains;
+use strongroom_values::ids::{KeyId, LogPosition, Role};
 
 use super::sample;
 use super::support::{Node, crash_copy, small};
@@ -71,7 +70,7 @@ async fn an_ending_that_is_cut_off_is_saved_unless_it_would_be_refused() {
     ];
     for (index, (role, action)) in (last.index + 1..).zip(entries) {
         let mut command = sample::escrow(index, 9);
-        (command.by.role, command.by.name, command.action) = (role, "1".to_owned(), action);
+        (command.by.role, command.by.name, command.action) = (role, "1".to_owned(), action.into());
         node.append(LogPosition { term: 1, index }, &[sample::encoded(&command)]).await;
     }
     node.storage.log_store().truncate_after(Some(log_id(last))).await.unwrap();

@@ -9,8 +9,8 @@ use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::{MachineReport, history};
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::{LogPosition, Rows, Table};
-use strongroom_domain::values::ids::{KeyId, Role, Timestamp};
+use strongroom_domain::state::{Rows, Table};
+use strongroom_domain::testing::logged;
 use strongroom_node::raft::storage::StorageOptions;
 use strongroom_store::StoreError;
 use strongroom_store::export::RowSink;
@@ -19,6 +19,7 @@ use strongroom_store::scan::ScanLimits;
 use strongroom_store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_store::spool::{SpoolLimits, Spools};
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
+use strongroom_values::ids::{KeyId, LogPosition, Role, Timestamp};
 
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};
@@ -197,7 +198,7 @@ impl RowSink for Writing {
         }
         // Before, between and after the rows there are.
         let number = self.next * 37 % 1_000;
-        let command = format::encode(&sample::escrow(self.next, number));
+        let command = format::encode(&logged(&sample::escrow(self.next, number)));
         let position = LogPosition { term: 1, index: self.next };
         self.state_store.apply(position, Payload::Commands(vec![&command]))?;
         self.next += 1;
@@ -281,7 +282,7 @@ async fn the_spool_has_everything_about_a_machine_except_secrets() {
         let sink = MachineSink::new(spools.begin(), Some(as_of)).unwrap();
         let (sink, upto) = state_store.export(TABLES_WITH_CHANGES, sink).await.unwrap();
         assert_eq!(upto.index(), state_store.applied_index());
-        spooled = sink.bundles().unwrap().map(|bundle| bundle.unwrap().released).collect();
+        spooled = sink.bundles().unwrap().map(|bundle| bundle.unwrap()).collect();
         let around = |bundle: &Bundle| {
             let changes = history::around(&bundle.changes, as_of).to_vec();
             Bundle { changes, ..bundle.clone() }

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom_domain::command::{Action, Command};
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{KeyId, RequestId, Timestamp};
+use strongroom_domain::state::growth::Grown;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_store::directory::DataDir;
 use strongroom_store::journal::{Journal, JournalError};
 use strongroom_store::log::{Log, LogOptions, StoredVote};
 use strongroom_testing::loop_disk::Disk;
 use strongroom_testing::skip;
+use strongroom_values::ids::{KeyId, LogPosition, RequestId, Timestamp};
 use uuid::Uuid;
 
 use super::sample;
@@ -165,7 +165,7 @@ async fn a_power_cut_during_a_large_flush_loses_nothing() {
 /// An escrow whose secret takes this many `bytes` in the database.
 fn incompressible(number: u64, bytes: u64) -> Command {
     let mut command = sample::escrow(number, number);
-    let Action::Escrow(escrow) = &mut command.action else { unreachable!() };
+    let Grown::Released(Action::Escrow(escrow)) = &mut command.action else { unreachable!() };
     let noise = |place| BuildHasherDefault::<DefaultHasher>::new().hash_one((number, place)).to_be_bytes();
     escrow.sealed.ciphertext = (0..bytes / 8).flat_map(noise).collect();
     command

@@ -3,6 +3,7 @@
 use std::fs;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
+use strongroom_domain::testing::logged;
 use strongroom_node::raft::disk_loss::fork;
 use strongroom_node::raft::storage::StorageOptions;
 use strongroom_store::StoreError;
@@ -99,8 +100,8 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
     let (_dir, mut node, file) = node_and_file(100).await;
     let next = node.next;
     let command = sample::escrow(next, 100);
-    let bytes = strongroom_store::format::encode(&command);
-    let position = strongroom_domain::state::LogPosition { term: 1, index: next };
+    let bytes = strongroom_store::format::encode(&logged(&command));
+    let position = strongroom_values::ids::LogPosition { term: 1, index: next };
     let record = Payload::Commands(vec![&bytes]).encode();
     node.storage.log.append(vec![(position, record)], drop).await.unwrap();
     let applying = {
@@ -109,7 +110,7 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
     };
     replace(&node, file).await.unwrap();
     applying.await.unwrap().unwrap();
-    strongroom_domain::apply::apply(&mut node.expected, position, &command).unwrap();
+    strongroom_domain::testing::apply(&mut node.expected, position, &command).unwrap();
     node.assert_state();
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use strongroom_domain::machines::{USERS_PER_MACHINE_MAX, UserMachine};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::{LogPosition, Rows as _};
+use strongroom_domain::state::Rows as _;
+use strongroom_domain::testing::logged;
 use strongroom_node::raft::storage::state_machine::snapshot_of;
 use strongroom_node::raft::storage::{ErasureStep, StorageOptions};
 use strongroom_store::StoreError;
@@ -16,6 +17,7 @@ use strongroom_store::log::StoredVote;
 use strongroom_store::scan::ScanLimits;
 use strongroom_store::snapshot::{SnapshotFile, Snapshots};
 use strongroom_store::state_store::StateStoreOptions;
+use strongroom_values::ids::LogPosition;
 
 use super::sample;
 use super::support::{Node, assert_same, crash_copy, files, small, undrained, wait_until};
@@ -470,7 +472,7 @@ async fn a_snapshot_taken_under_writes_is_consistent() {
         move || {
             let mut next = first;
             while !done.load(std::sync::atomic::Ordering::Acquire) {
-                let command = format::encode(&sample::escrow(next, next));
+                let command = format::encode(&logged(&sample::escrow(next, next)));
                 let position = LogPosition { term: 1, index: next };
                 state_store.apply(position, Payload::Commands(vec![&command])).unwrap();
                 next += 1;

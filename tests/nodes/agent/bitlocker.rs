@@ -9,9 +9,9 @@ use serde_json::Value;
 use strongroom_agent::Agent;
 use strongroom_agent::bitlocker::{DirectoryBackup, Mode, Setup, round};
 use strongroom_config::AgentSettings;
-use strongroom_domain::machines::reported::words::VolumeKind;
-use strongroom_domain::values::ids::Role;
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_values::ids::Role;
+use strongroom_values::words::VolumeKind;
 use tempfile::TempDir;
 
 use self::fake::*;

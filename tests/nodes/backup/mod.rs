@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
-use strongroom_domain::audit::{AuditEvent, ChainHead};
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_protocol::proto::StatusResponse;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::NodeId;
 
 use crate::common::*;
 
@@ -71,7 +72,11 @@ pub async fn lose_all(test: &mut TestCluster) {
 }
 
 async fn events(test: &TestCluster) -> Vec<AuditEvent> {
-    trail::audit_after(test, 1, ChainHead::default()).await.into_iter().map(|record| record.event).collect()
+    trail::audit_after(test, 1, ChainHead::default())
+        .await
+        .into_iter()
+        .filter_map(|record| record.event.released().cloned())
+        .collect()
 }
 
 /// The finished backups in a folder, the newest last.

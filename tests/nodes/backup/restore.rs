@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use strongroom_client::Deposit;
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::secret::Secret;
 
 use super::*;
 use crate::common::steps::escrow;

@@ -6,9 +6,9 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use strongroom_client::Deposit;
-use strongroom_domain::values::ids::Role;
 use strongroom_protocol::proto::{FindRequest, StatusResponse};
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
+use strongroom_values::ids::Role;
 
 use super::{Exported, copy, export, files, log_file};
 use crate::common::steps::{done, escrow, refused};

@@ -9,12 +9,13 @@ use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::command::{Action, Command, SalvagedKey};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::RequestId;
+use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use strongroom_node::server::offline::OfflineDisk;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_store::format;
+use strongroom_values::ids::RequestId;
 use uuid::Uuid;
 
 use super::copy;
@@ -38,16 +39,16 @@ fn cut_off_onto(test: &TestCluster, disk: &Path) {
         request: RequestId(Uuid::max()),
         at: key.escrowed_at,
         by: key.escrowed_by.clone(),
-        source: Source { node: 1, address: String::new() },
-        action: Action::Salvage(vec![SalvagedKey {
+        source: Source { node: 1, address: String::new() }.into(),
+        action: Grown::Released(Action::Salvage(vec![SalvagedKey {
             key: key.clone(),
             history: None,
             seen: Vec::new(),
             instead_of: None,
-        }]),
+        }])),
     };
     let mut unapplied = Unapplied::default();
-    unapplied.add(key.position, &command);
+    unapplied.collect(key.position, &command);
     fs::create_dir_all(disk.join("cut-off")).expect("a folder");
     fs::write(disk.join("cut-off/1.keys"), format::encode(&unapplied)).expect("written");
 }

@@ -11,9 +11,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use strongroom_client::{BulkAnswer, Deposit};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::{FindRequest, Key, ReadAuditRequest, StatusResponse};
+use strongroom_values::ids::NodeId;
+use strongroom_values::secret::Secret;
 use uuid::Uuid;
 
 use crate::common::*;

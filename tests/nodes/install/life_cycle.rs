@@ -85,7 +85,7 @@ fn linked_folders_get_one_file_and_a_backup_folder_of_root_is_named() {
 fn the_build_of_the_image_gets_every_embedded_file() {
     let read = |path: &str| fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let allowed = read("cluster/compose/Dockerfile.dockerignore");
-    for embedded in read("src/install/files.rs").split("cluster!(\"").skip(1) {
+    for embedded in read("src/cli/install/files.rs").split("cluster!(\"").skip(1) {
         let folder = embedded.split('/').next().unwrap();
         assert!(allowed.contains(&format!("\n!cluster/{folder}\n")), "{folder}");
     }

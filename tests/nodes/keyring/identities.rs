@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use strongroom_domain::values::ids::NodeId;
-use strongroom_domain::values::secret::Secret;
 use strongroom_node::seal::NodeKey;
+use strongroom_values::ids::NodeId;
+use strongroom_values::secret::Secret;
 
 use crate::common::steps::*;
 use crate::common::*;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use strongroom_client::{Client, Deposit};
-use strongroom_domain::values::ids::NodeId;
 use strongroom_node::seal::{Part, SealError};
+use strongroom_values::ids::NodeId;
 
 use crate::common::steps::*;
 use crate::common::*;

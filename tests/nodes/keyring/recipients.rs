@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom_domain::audit::{AuditEvent, ChainHead};
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use strongroom_node::server::offline::OfflineDisk;
 use strongroom_protocol::proto::StatusResponse;
+use strongroom_trail::ChainHead;
 
 use crate::common::steps::{done, escrow, peer, refused};
 use crate::common::*;
@@ -189,7 +190,7 @@ async fn a_replaced_offline_identity_opens_no_later_backup() {
     assert_eq!(listed["recipients"].as_array().map(Vec::len), Some(1));
 
     let records = trail::audit_after(&site.test, 1, ChainHead::default()).await;
-    let events = records.into_iter().map(|record| record.event);
+    let events = records.into_iter().filter_map(|record| record.event.released().cloned());
     let events: Vec<_> = events.filter(|event| format!("{event:?}").starts_with("Recipient")).collect();
     let asked_by = "spiffe://test/officer/ann".parse().expect("an identity");
     assert_eq!(

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_node::seal::{Part, SealError};
 use strongroom_protocol::proto::{KeyringStatus, StatusResponse};
+use strongroom_values::ids::NodeId;
 
 use crate::common::steps::*;
 use crate::common::*;

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::state::Row;
-use strongroom_domain::values::ids::{KeyId, NodeId};
-use strongroom_domain::values::sealed::Sealed;
-use strongroom_domain::values::secret::Secret;
 use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
 use strongroom_store::format;
+use strongroom_values::ids::{KeyId, NodeId};
+use strongroom_values::sealed::Sealed;
+use strongroom_values::secret::Secret;
 
 use crate::common::*;
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::process::Command;
 
 use rustix::process::Signal;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::MembershipChange;
+use strongroom_values::ids::NodeId;
 
 use crate::common::steps::*;
 use crate::common::*;

@@ -4,11 +4,11 @@ use strongroom_config::Config;
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{KeyId, NodeId};
-use strongroom_domain::values::secret::Secret;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
 use strongroom_store::directory::DataDir;
+use strongroom_values::ids::{KeyId, NodeId};
+use strongroom_values::secret::Secret;
 
 use crate::common::steps::*;
 use crate::common::*;

@@ -1,9 +1,9 @@
 //! The leader is killed in the middle of a membership change, under load. No acknowledged key is lost, and reads and
 //! writes continue. The cluster finishes or undoes the change by itself.
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::proto::membership_change::Change;
+use strongroom_values::ids::NodeId;
 
 use crate::common::steps::*;
 use crate::common::*;

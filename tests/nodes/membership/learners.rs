@@ -1,8 +1,8 @@
 //! Learners, such as a read replica for a branch office.
 
 use serde_json::Value;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::{Consistency, FindRequest};
+use strongroom_values::ids::NodeId;
 
 use crate::common::steps::*;
 use crate::common::*;

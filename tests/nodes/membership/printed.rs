@@ -1,7 +1,7 @@
 //! The result that a membership change prints for the operator.
 
 use serde_json::{Value, json};
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use crate::common::steps::*;
 use crate::common::*;

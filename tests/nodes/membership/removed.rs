@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use strongroom_client::ClientError;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::{Consistency, FindRequest};
+use strongroom_values::ids::NodeId;
 use tonic::Code;
 
 use crate::common::peers::caller_as;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::StatusResponse;
+use strongroom_values::ids::NodeId;
 
 use crate::common::steps::*;
 use crate::common::*;

@@ -4,13 +4,12 @@
 use std::time::{Duration, Instant};
 
 use strongroom_client::{Client, ClientError};
-use strongroom_domain::values::ids::NodeId;
-use strongroom_protocol::proto::membership_change;
 use strongroom_protocol::proto::replace_member::Replacement;
 use strongroom_protocol::proto::{
     AddMember, DemoteMember, MemberProgress, Members, MembershipChange, PromoteMember, RemoveMember,
-    ReplaceMember, TransferLeader,
+    ReplaceMember, TransferLeader, membership_change,
 };
+use strongroom_values::ids::NodeId;
 
 use crate::common::TestCluster;
 use crate::nemesis::clients::is_silence;

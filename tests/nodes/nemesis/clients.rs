@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use strongroom_client::{Client, ClientError, RecoveredKey};
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::metadata::DEGRADED_KEY;
 use strongroom_protocol::proto::{Consistency, FindRequest, FindResponse};
+use strongroom_values::ids::NodeId;
 use tokio::task::JoinSet;
 
 use crate::common::trail::consistency;

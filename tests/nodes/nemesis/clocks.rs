@@ -6,9 +6,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_local_cluster::LocalClusterError;
 use strongroom_node::raft::admission::clock_skew::CLOCK_BOUND;
+use strongroom_values::ids::Timestamp;
 
 use crate::common::*;
 use crate::nemesis::failing_disk::all_have;

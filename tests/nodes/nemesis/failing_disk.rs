@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use strongroom_client::{BulkAnswer, ClientError, Deposit};
-use strongroom_domain::audit::{AuditRecord, ChainHead};
-use strongroom_domain::values::ids::NodeId;
-use strongroom_domain::values::secret::Secret;
+use strongroom_domain::audit::AuditRecord;
 use strongroom_local_cluster::LocalClusterError;
 use strongroom_protocol::proto::{Consistency, FindRequest};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::NodeId;
+use strongroom_values::secret::Secret;
 use tokio::time::timeout;
 
 use crate::common::trail::{all_on_record, audit_after, consistency, shown};

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use rustix::process::{Pid, Signal, kill_process};
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::LocalClusterError;
+use strongroom_values::ids::NodeId;
 
 use crate::nemesis::changes;
 use crate::nemesis::clients::{At, Clients};

@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::{FutureExt as _, StreamExt as _};
 use strongroom_client::{Client, ClientError};
 use strongroom_config::Config;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::{Consistency, FindRequest};
+use strongroom_values::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
 use crate::common::trail::{all_on_record, settled_audit_after, shown};

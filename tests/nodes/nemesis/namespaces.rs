@@ -17,8 +17,8 @@ use std::os::unix::fs::symlink;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::{Layout, NodePlan};
+use strongroom_values::ids::NodeId;
 use tokio::time::timeout;
 
 use crate::common::network::Cut;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::{KeyId, NodeId};
 use strongroom_protocol::proto::{FindResponse, Freshness};
+use strongroom_values::ids::{KeyId, NodeId};
 
 use crate::common::{Judging, Kept, key};
 use crate::nemesis::history::{Operation, Seen, Told, in_words, is_linearizable};

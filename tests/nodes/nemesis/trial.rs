@@ -1,19 +1,19 @@
 //! Runs one plan after another on a cluster, and checks the guarantees after each.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::path::{Path, PathBuf};
-use std::slice;
 use std::time::Duration;
+use std::{fs, slice};
 
-use futures_util::FutureExt as _;
-use futures_util::StreamExt as _;
-use futures_util::stream;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use strongroom_domain::access::disclosure::REPEAT_MAX_MS;
-use strongroom_domain::audit::{self, AuditEvent, AuditRecord, ChainHead};
-use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::audit;
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::{ClusterPlan, Layout, NODES_MAX, NodePlan};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::NodeId;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -291,7 +291,7 @@ impl Trial {
 fn is_split_by_a_clock(records: &[AuditRecord], reason: &str) -> bool {
     let is_copy = |record: &&AuditRecord| shown(slice::from_ref(record)).contains_key(reason);
     let shown_at = |record: &AuditRecord| match &record.event {
-        AuditEvent::RevealReconciled { reveal, .. } => reveal.at.min(record.at).0,
+        Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) => reveal.at.min(record.at).0,
         _ => record.at.0,
     };
     let times: Vec<u64> = records.iter().filter(is_copy).map(shown_at).collect();

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use crate::common::network::{Cut, Network};
 use crate::nemesis::namespaces::Namespaces;

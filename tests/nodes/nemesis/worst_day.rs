@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::audit::ChainHead;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::ClusterPlan;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_domain::audit::journal::JournalPlace;
-use strongroom_domain::values::ids::KeyId;
+use strongroom_values::ids::{JournalPlace, KeyId};
 
 use crate::common::Kept;
 

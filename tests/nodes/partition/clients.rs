@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use strongroom_client::{Client, ClientError, RecoveredKey};
-use strongroom_domain::values::ids::{KeyId, NodeId};
 use strongroom_protocol::proto::{Consistency, FindRequest};
+use strongroom_values::ids::{KeyId, NodeId};
 use tokio::task::JoinSet;
 
 use crate::common::trail::{consistency, entry_of};

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use strongroom_client::ClientError;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::metadata::DEGRADED_KEY;
 use strongroom_protocol::proto::recovery_service_client::RecoveryServiceClient;
 use strongroom_protocol::proto::{Consistency, FindRequest, FindResponse, RecoverRequest};
+use strongroom_values::ids::NodeId;
 use tonic::Code;
 
 use crate::common::network::{Cut, three_nodes_on_a_network};

@@ -20,10 +20,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use strongroom_domain::audit::ChainHead;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::audit::AuditRecord;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::{MembershipChange, TransferLeader};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, sleep_until};
 
 use self::asked::{Asked, Tally};
@@ -148,7 +149,7 @@ impl Trial {
         }
         for node in ALL {
             let records = audit_of(&self.test, node).await;
-            assert_eq!(records.last().map(ChainHead::of), Some(self.head), "node {node}");
+            assert_eq!(records.last().map(AuditRecord::head), Some(self.head), "node {node}");
             on_record::compare(&records, all);
         }
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use crate::common::network::Cut;
 use crate::common::{ALL, Seeded, others};

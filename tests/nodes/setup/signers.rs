@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use strongroom_domain::values::ids::{Identity, Timestamp};
 use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_node::seal::{Keyring, NodeKey};
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_protocol::tls::{DeviceKey, Replicated, Tls, TlsPaths};
+use strongroom_values::ids::{Identity, Timestamp};
 
 use super::host::{Host, done};
 use super::trust::Site;

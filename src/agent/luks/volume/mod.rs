@@ -12,10 +12,10 @@ mod start_up;
 mod tpm;
 mod unlock;
 
-use strongroom_domain::latest::MayChange;
-use strongroom_domain::machines::reported::words::{Protector, VolumeKind};
-use strongroom_domain::values::ids::KeyId;
 use strongroom_util::shell;
+use strongroom_values::ids::KeyId;
+use strongroom_values::requirements::MayChange;
+use strongroom_values::words::{Protector, VolumeKind};
 use uuid::Uuid;
 
 pub(super) use self::recovery::rule_of;

@@ -3,7 +3,7 @@
 //! They are reported, and removed only on command. The agent cannot tell a copy from a disk that two machines share,
 //! and there each would remove the key of the other in every round.
 
-use strongroom_domain::values::ids::is_plain;
+use strongroom_values::ids::is_plain;
 
 use super::VolumeWork;
 use crate::error::AgentError;

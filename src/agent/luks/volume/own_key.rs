@@ -3,9 +3,9 @@
 //! A volume has one for each machine that uses it. It is replaced with each recovery key, so a copy of the machine does
 //! not keep it for long. No step needs a node, and each can be repeated.
 
-use strongroom_domain::latest::MayChange;
-use strongroom_domain::machines::reported::words::VolumeKind;
-use strongroom_domain::values::ids::KeyId;
+use strongroom_values::ids::KeyId;
+use strongroom_values::requirements::MayChange;
+use strongroom_values::words::VolumeKind;
 use uuid::Uuid;
 
 use super::other_keys::may_be_shared;

@@ -2,11 +2,11 @@
 //! be all that the user knows.
 
 use strongroom_dialog::{Outcome, SecretRule, Topic};
-use strongroom_domain::latest::MayChange;
-use strongroom_domain::machines::reported::words::Protector;
-use strongroom_domain::values::ids::KeyId;
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{SecretKind, canonical};
+use strongroom_values::ids::KeyId;
+use strongroom_values::requirements::MayChange;
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::{SecretKind, canonical};
+use strongroom_values::words::Protector;
 
 use super::{VolumeWork, kill_switch};
 use crate::error::AgentError;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::machines::reported::words::{MachineType, Protector};
+use strongroom_values::words::{MachineType, Protector};
 
 use super::VolumeWork;
 use super::tpm::TpmSlot;

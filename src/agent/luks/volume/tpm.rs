@@ -5,9 +5,9 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use serde_json::Value;
 use strongroom_dialog::Topic;
-use strongroom_domain::machines::reported::words::Protector;
-use strongroom_domain::values::secret::Secret;
 use strongroom_util::shell;
+use strongroom_values::secret::Secret;
+use strongroom_values::words::Protector;
 
 use super::{VolumeWork, kill_switch};
 use crate::error::AgentError;

@@ -5,10 +5,10 @@ use std::io::Read as _;
 use std::path::PathBuf;
 
 use strongroom_dialog::Topic;
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{SecretKind, canonical};
-use strongroom_domain::values::text::Utf8;
 use strongroom_util::shell;
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::{SecretKind, canonical};
+use strongroom_values::text::Utf8;
 use zeroize::Zeroizing;
 
 use super::VolumeWork;

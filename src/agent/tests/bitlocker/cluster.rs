@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 use strongroom_agent::bitlocker::{Cluster, KnownKey};
 use strongroom_agent::{AgentError, AgentErrorKind, KeyStanding};
 use strongroom_client::Deposit;
-use strongroom_domain::compliance::Requirements;
-use strongroom_domain::latest::{self, AgentReport, MayChange};
+use strongroom_domain::latest::AgentReport;
 use strongroom_domain::machines::reported::ComplianceDocument;
-use strongroom_domain::values::ids::{ClusterId, KeyId, MachineId, Timestamp, VolumeId};
-use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_protocol::signed::Signed;
 use strongroom_protocol::signed::receipt::{EscrowStatement, Receipt};
+use strongroom_values::ids::{ClusterId, KeyId, MachineId, Timestamp, VolumeId};
+use strongroom_values::requirements::{MayChange, Requirements};
+use strongroom_values::sealed::Fingerprint;
 use uuid::Uuid;
 
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -106,13 +106,10 @@ impl Cluster for FakeCluster {
         self.answers(&[Health::Up, Health::NoQuorum]).map(|()| "PC-1".parse().expect("a name"))
     }
 
-    async fn requirements(&self) -> Result<latest::Requirements, AgentError> {
+    async fn requirements(&self) -> Result<Requirements, AgentError> {
         self.meanwhile.take().into_iter().for_each(|happen| happen());
         self.answers(&[Health::Up, Health::NoQuorum])?;
-        Ok(latest::Requirements {
-            released: self.requirements.borrow().clone(),
-            may_change: self.may_change.get(),
-        })
+        Ok(Requirements { may_change: self.may_change.get(), ..self.requirements.borrow().clone() })
     }
 
     async fn deposit(&self, deposit: &Deposit) -> Result<Result<Receipt, String>, AgentError> {

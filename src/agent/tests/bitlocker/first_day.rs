@@ -2,7 +2,7 @@
 
 use strongroom_agent::bitlocker::print_drives;
 use strongroom_domain::latest::{HardwareTest, SecureBootBinding};
-use strongroom_domain::machines::reported::words::TpmState;
+use strongroom_values::words::TpmState;
 
 use super::policy::ENCRYPTION;
 use super::*;

@@ -2,7 +2,7 @@
 
 use strongroom_agent::bitlocker::self_test;
 use strongroom_domain::machines::reported::DeviceError;
-use strongroom_domain::machines::reported::words::VolumeKind;
+use strongroom_values::words::VolumeKind;
 
 use super::*;
 

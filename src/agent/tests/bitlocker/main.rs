@@ -19,10 +19,9 @@ use strongroom_agent::bitlocker::{DirectoryBackup, Mode, Order, PromptBroker, Se
 use strongroom_agent::{Agent, AgentError, AgentState};
 use strongroom_config::AgentSettings;
 use strongroom_dialog::{Answer, Outcome, Questions as _, Topic, Typed};
-use strongroom_domain::compliance::Requirements;
-use strongroom_domain::latest::MayChange;
 use strongroom_domain::machines::reported::MachineReport;
-use strongroom_domain::machines::reported::words::Protector as Word;
+use strongroom_values::requirements::{MayChange, Requirements};
+use strongroom_values::words::Protector as Word;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 

@@ -1,7 +1,7 @@
 //! Encryption by the policies of the cluster, of MBAM and of Windows.
 
 use strongroom_domain::machines::reported::Code;
-use strongroom_domain::machines::reported::words::{Cipher, Enforcement, MachineType, TpmState};
+use strongroom_values::words::{Cipher, Enforcement, MachineType, TpmState};
 
 use super::*;
 

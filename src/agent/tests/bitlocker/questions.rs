@@ -1,7 +1,7 @@
 //! What the user is asked, and what comes of the answers.
 
 use strongroom_domain::machines::reported::Code;
-use strongroom_domain::machines::reported::words::TpmState;
+use strongroom_values::words::TpmState;
 
 use super::policy::ENCRYPTION;
 use super::*;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use strongroom_domain::latest::MayChange;
-use strongroom_domain::values::ids::KeyId;
+use strongroom_values::ids::KeyId;
+use strongroom_values::requirements::MayChange;
 
 use super::mishaps::{POLICIES, Policy, at_rest, computers, typed_for, work};
 use super::*;

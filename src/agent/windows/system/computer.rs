@@ -6,8 +6,8 @@ use std::io::ErrorKind;
 use std::os::windows::fs::OpenOptionsExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use strongroom_domain::machines::reported::words::{TpmState, VolumeKind};
-use strongroom_domain::values::ids::UserName;
+use strongroom_values::ids::UserName;
+use strongroom_values::words::{TpmState, VolumeKind};
 use uuid::Uuid;
 use windows_permissions::constants::SeObjectType::SE_FILE_OBJECT;
 use windows_permissions::constants::SecurityInformation;

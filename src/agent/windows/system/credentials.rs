@@ -10,12 +10,12 @@ use std::{fs, io};
 use rustls_cng::cert::CertContext;
 use rustls_cng::signer::CngSigningKey;
 use rustls_cng::store::{CertStore, CertStoreType};
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::proto::DeviceCertificate;
 use strongroom_protocol::tls::{HeldKey, RevocationFile, Tls, TlsPaths, fingerprint, pem};
 use strongroom_util::private_file;
+use strongroom_values::ids::MachineId;
+use strongroom_values::text::Utf8;
 
 use super::registry;
 use crate::error::AgentErrorKind::{Failed, Invalid};

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use strongroom_client::EndpointAddress;
 use strongroom_config::AgentSettings;
-use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::tls::{Tls, TlsPaths};
 use strongroom_util::private_file;
+use strongroom_values::ids::MachineId;
 
 use super::computer::{Computer, origin};
 use super::registry;

@@ -14,9 +14,9 @@ use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use data_encoding::HEXLOWER;
 use schannel::cert_context::CertContext;
 use schannel::cert_store::{CertAdd, CertStore};
-use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::tls::TlsPaths;
 use strongroom_util::{mutex, shell};
+use strongroom_values::ids::MachineId;
 
 use super::credentials::{PERSONAL, Stored, reference};
 use super::{block_on, registry, run_program, system_folder};

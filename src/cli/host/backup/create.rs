@@ -13,9 +13,9 @@ use strongroom_store::snapshot::SnapshotHash;
 use tokio::time::timeout;
 
 use super::BackupReport;
-use crate::cli::output::{facts, who};
-use crate::cli::whole_file::{IfExists, WholeFile};
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::output::{facts, who};
+use crate::whole_file::{IfExists, WholeFile};
+use crate::{Exit, Failure, Global, Printer};
 
 /// Most attempts at a file, if nodes go away while they send it.
 const ATTEMPTS_MAX: usize = 3;
@@ -28,7 +28,7 @@ const SYNC_BYTES: usize = 4 << 20;
 /// marked as such. Recovery keys are encrypted in the file, but names and the audit trail are readable. The
 /// file gets its final name only after it has been verified.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct CreateBackupCommand {
+pub(crate) struct CreateBackupCommand {
     /// The backup file to create. Use - for standard output.
     #[arg(value_name = "FILE")]
     file: PathBuf,

@@ -3,8 +3,8 @@
 use strongroom_client::{ClientError, Preference};
 use strongroom_protocol::proto::DrillResponse;
 
-use crate::cli::output::facts;
-use crate::cli::{Failure, Global, Printer};
+use crate::output::facts;
+use crate::{Failure, Global, Printer};
 
 pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure> {
     let drill = at_first_node_with_a_backup(global).await?;

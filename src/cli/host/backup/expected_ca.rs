@@ -10,16 +10,16 @@ use strongroom_node::backup::{Backup, BackupError};
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_protocol::tls::{CertificateFacts, fingerprint};
 
-use crate::cli::host::terminal::Terminal;
-use crate::cli::output::{facts, who, wrapped};
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::host::terminal::Terminal;
+use crate::output::{facts, who, wrapped};
+use crate::{Exit, Failure, Global, Printer};
 
 /// Hexadecimal digits of a fingerprint.
 const FINGERPRINT_DIGITS: usize = 64;
 
 /// The CA that a backup must be signed under.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ExpectedCa {
+pub(crate) struct ExpectedCa {
     /// The CA certificate from the time of the backup. You need it only if the CA has changed since then.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -30,11 +30,11 @@ pub(in crate::cli) struct ExpectedCa {
 
 impl ExpectedCa {
     /// Whether a flag names the CA, so that nobody is asked.
-    pub(in crate::cli) fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         self.ca.is_some() || self.fingerprint.is_some()
     }
 
-    pub(in crate::cli) fn fingerprint(&self) -> Option<&str> {
+    pub(crate) fn fingerprint(&self) -> Option<&str> {
         self.fingerprint.as_deref()
     }
 
@@ -55,7 +55,7 @@ impl ExpectedCa {
 
     /// As [`ExpectedCa::open`], with the CA of the `node`. If there is none, or it has not signed the backup, a
     /// person may accept the backup's own.
-    pub(in crate::cli) fn open_or_ask(
+    pub(crate) fn open_or_ask(
         &self,
         path: &Path,
         node: Option<&Path>,

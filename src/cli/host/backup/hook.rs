@@ -12,9 +12,9 @@ use strongroom_node::server::{identity, load_tls};
 use strongroom_node::service::remedy::plain_identity;
 use tokio::net::TcpStream;
 
-use crate::cli::host::node_config::{NodeConfig, local_api};
-use crate::cli::output::wrapped;
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::host::node_config::{NodeConfig, local_api};
+use crate::output::wrapped;
+use crate::{Exit, Failure, Global, Printer};
 
 /// Time beyond `--timeout` for connecting and for handing over the leadership.
 const GRACE: Duration = Duration::from_secs(2);
@@ -25,7 +25,7 @@ const GRACE: Duration = Duration::from_secs(2);
 /// node the leader. The node keeps serving requests, and thaws automatically after a minute. The command
 /// needs the node's own credentials. It also succeeds if the node is not running.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct HookCommand {
+pub(crate) struct HookCommand {
     /// The stage that the backup software has reached.
     #[arg(value_enum, ignore_case = true)]
     step: HookStep,

@@ -10,19 +10,19 @@ use clap::Subcommand;
 use indicatif::HumanBytes;
 use serde::Serialize;
 use strongroom_domain::state::Table;
-use strongroom_domain::values::ids::{ClusterId, ClusterName, NodeId};
 use strongroom_node::backup::BackupContents;
 use strongroom_node::raft::now;
 use strongroom_node::seal::{Keyring, OfflineIdentity};
 use strongroom_protocol::signed::{Manifest, Signed};
+use strongroom_values::ids::{ClusterId, ClusterName, NodeId};
 
 pub(super) use self::expected_ca::ExpectedCa;
 use super::identity::{load_identity, wrong_identity};
-use crate::cli::output::{age, minute_of};
-use crate::cli::{Failure, Global, Printer};
+use crate::output::{age, minute_of};
+use crate::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum BackupCommand {
+pub(crate) enum BackupCommand {
     Create(create::CreateBackupCommand),
     Verify(verify::VerifyBackupCommand),
     /// Run a restore test with a node's newest backup.

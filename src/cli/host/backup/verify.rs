@@ -8,15 +8,15 @@ use strongroom_node::backup::BackupContents;
 
 use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
-use crate::cli::output::facts;
-use crate::cli::{Failure, Global, Printer};
+use crate::output::facts;
+use crate::{Failure, Global, Printer};
 
 /// Verify a backup file, without contacting a node.
 ///
 /// The exit code is 1 if the backup is damaged, or was not signed by a node of the CA. By default, the CA of
 /// your profile is used. The command writes nothing and shows no recovery key.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct VerifyBackupCommand {
+pub(crate) struct VerifyBackupCommand {
     /// The backup file.
     #[arg(value_name = "FILE")]
     file: PathBuf,

@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, ClientOptions, Deposit, ExemptionDecision};
 use strongroom_domain::policy::ticket;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
-use strongroom_domain::values::tally::DAY_MS;
 use strongroom_local_cluster::{AGENT_MACHINE, LocalCluster};
 use strongroom_protocol::clock::now;
 use strongroom_protocol::proto::{
@@ -14,12 +12,14 @@ use strongroom_protocol::proto::{
 };
 use strongroom_protocol::tls::ca::FileNames;
 use strongroom_protocol::tls::{DeviceKey, Tls, TlsPaths};
+use strongroom_values::ids::{NodeId, Timestamp};
+use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use super::fleet::{self, SampleMachine};
 use super::{AFTER_THE_LOSS, MACHINES, expect};
-use crate::cli::Failure;
-use crate::cli::profile::log_in;
+use crate::Failure;
+use crate::profile::log_in;
 
 /// The profile whose roles open every page of the staff.
 pub(super) const VISITOR: &str = "visitor";

@@ -7,12 +7,12 @@ use std::time::Duration;
 use strongroom_agent::{Agent, AgentErrorKind, Asking, RoundOutcome};
 use strongroom_client::CALL_TIMEOUT;
 use strongroom_config::AgentSettings;
-use strongroom_domain::values::ids::{KeyId, NodeId};
 use strongroom_local_cluster::{AGENT_MACHINE, LocalCluster};
+use strongroom_values::ids::{KeyId, NodeId};
 use tempfile::TempDir;
 
 use super::{USER, expect};
-use crate::cli::Failure;
+use crate::Failure;
 
 /// The line that fills the disk.
 const PLAINTEXT: &str = "the quarterly figures\n";

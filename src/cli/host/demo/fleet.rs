@@ -7,20 +7,20 @@ use aws_lc_rs::digest::{SHA256, digest};
 use futures_util::stream;
 use serde_json::json;
 use strongroom_client::{BulkAnswer, Client, Deposit, ImportedDeposit, Label, MachineNoted};
-use strongroom_domain::machines::inventory::{Description, ImportedMachine};
 use strongroom_domain::machines::reported::DeviceError;
-use strongroom_domain::machines::reported::words::MachineType::{self, Desktop, Portable};
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
-use strongroom_domain::values::secrets::SecretKind::{
-    self, BitlockerPassword, FilevaultRecovery, LuksRecovery,
-};
-use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::clock::now;
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::secrets::SecretKind::{BitlockerPassword, FilevaultRecovery, LuksRecovery};
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::MachineType;
+use strongroom_values::words::MachineType::{Desktop, Portable};
 use uuid::Builder;
 
 use super::expect;
-use crate::cli::Failure;
-use crate::cli::host::sample;
+use crate::Failure;
+use crate::host::sample;
 
 pub(super) const MACHINES: usize = 240;
 /// The reports go back one week further than the chart of the portal.

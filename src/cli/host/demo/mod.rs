@@ -17,21 +17,21 @@ use hyper::header::{COOKIE, SET_COOKIE};
 use serde::Serialize;
 use strongroom_agent::has_cryptsetup;
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::values::ids::{NodeId, UserName};
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster};
 use strongroom_node::https;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::tls::ca::CA_CERTIFICATE_FILE;
 use strongroom_protocol::tls::{TrustAnchors, https_connector};
+use strongroom_values::ids::{NodeId, UserName};
+use strongroom_values::secrets::SecretKind;
 
 use self::device::DemoDevice;
 use super::dev::{invitation, own_program, watch};
 use super::sample;
 use super::server::stop_signals;
-use crate::cli::output::{OutputFormat, line, wrapped};
-use crate::cli::{Exit, Failure, Printer};
+use crate::output::{OutputFormat, line, wrapped};
+use crate::{Exit, Failure, Printer};
 
 /// The nodes of the demo.
 const NODES: [NodeId; 3] = [1, 2, 3];
@@ -41,7 +41,7 @@ const FAILOVER_MAX: Duration = Duration::from_secs(10);
 const USER: &str = r"CORP\user1";
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct DemoCommand {
+pub(crate) struct DemoCommand {
     /// Keep the demo's directory with its settings, certificates, data and logs.
     #[arg(long)]
     keep: bool,

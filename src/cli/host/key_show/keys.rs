@@ -8,21 +8,21 @@ use std::path::Path;
 use serde_json::{Value, json};
 use strongroom_domain::access::approvals::need;
 use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::keys::{KeyRecord, KeyState};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup::{self, FoundKey, FoundKeys, Query};
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::KeyId;
 use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_node::raft::NodeError;
 use strongroom_node::seal::{Keyring, OfflineIdentity, SealError};
 use strongroom_node::server::ServerError;
 use strongroom_node::server::offline::{OfflineDisk, OpenedKey, open_key};
+use strongroom_values::ids::{KeyId, LogPosition};
+use strongroom_values::key_state::KeyState;
 
-use crate::cli::host::backup::open_keyring;
-use crate::cli::host::disk::{KEEP_DISK, check_all_read, warn_of_unread};
-use crate::cli::host::identity::wrong_identity;
-use crate::cli::output::{counted, facts, line};
-use crate::cli::{Exit, Failure, OutputFormat, Printer};
+use crate::host::backup::open_keyring;
+use crate::host::disk::{KEEP_DISK, check_all_read, warn_of_unread};
+use crate::host::identity::wrong_identity;
+use crate::output::{counted, facts, line};
+use crate::{Exit, Failure, OutputFormat, Printer};
 
 /// Most keys that an error names.
 const NAMED_MAX: usize = 20;
@@ -244,7 +244,7 @@ fn facts_of(key: &KeyRecord) -> String {
     ])
 }
 
-fn text(secret: &strongroom_domain::values::secret::Secret, key: KeyId) -> Result<&str, Failure> {
+fn text(secret: &strongroom_values::secret::Secret, key: KeyId) -> Result<&str, Failure> {
     secret.expose_text().ok_or_else(|| {
         Failure::failed(format!(
             "key {key} is not valid text, so it may be damaged. Try another backup, or the disk of another \

@@ -11,21 +11,21 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use strongroom_domain::keys::prefix::KeyIdPrefix;
 use strongroom_domain::reports::lookup::{FoundKeys, Query};
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::secrets::check_is_none;
 use strongroom_node::backup::Backup;
 use strongroom_node::raft::now;
 use strongroom_node::seal::OfflineIdentity;
+use strongroom_values::ids::MachineId;
+use strongroom_values::secrets::check_is_none;
 
 use self::keys::{Export, Keys, show_keys};
 use super::identity::load_identity;
 use super::source::Source;
-use crate::cli::output::wrapped;
-use crate::cli::reveal_caution::LOST_WARNING;
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::output::wrapped;
+use crate::reveal_caution::LOST_WARNING;
+use crate::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum HostKeyCommand {
+pub(crate) enum HostKeyCommand {
     Show(ShowCommand),
 }
 
@@ -39,7 +39,7 @@ pub(in crate::cli) enum HostKeyCommand {
 /// current directory if it cannot write there. The cluster does not know that the key was revealed, so rotate
 /// the key afterwards.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ShowCommand {
+pub(crate) struct ShowCommand {
     /// A backup, a folder of backups, or the data directory of a node.
     source: PathBuf,
     #[command(flatten)]
@@ -80,7 +80,7 @@ struct RecordFlags {
 }
 
 impl HostKeyCommand {
-    pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+    pub(crate) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let Self::Show(show) = self;
         show.run(global, printer)
     }

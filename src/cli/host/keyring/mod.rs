@@ -5,10 +5,10 @@ mod reseal_identity;
 
 use clap::Subcommand;
 
-use crate::cli::{Failure, Global, Printer};
+use crate::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum HostKeyringCommand {
+pub(crate) enum HostKeyringCommand {
     /// Add, remove or list offline recipients. These are the public halves of the disaster recovery keys,
     /// which decrypt backups and the disks of nodes.
     #[command(subcommand)]
@@ -17,7 +17,7 @@ pub(in crate::cli) enum HostKeyringCommand {
 }
 
 impl HostKeyringCommand {
-    pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+    pub(crate) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         match self {
             Self::Recipient(recipient) => recipient.run(global, printer).await,
             Self::ResealIdentity(reseal) => reseal.run(printer),

@@ -6,13 +6,13 @@ use clap::Subcommand;
 use strongroom_node::seal::{Keyring, SealError, offline_recipient};
 use strongroom_protocol::proto::{Consistency, RecipientFacts, RecipientList};
 
-use crate::cli::args::ConsistencyArgs;
-use crate::cli::host::identity::{load_identity, wrong_identity};
-use crate::cli::output::{facts, minute, wrapped};
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::args::ConsistencyArgs;
+use crate::host::identity::{load_identity, wrong_identity};
+use crate::output::{facts, minute, wrapped};
+use crate::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum RecipientCommand {
+pub(crate) enum RecipientCommand {
     /// Add a disaster recovery key by its public key. A second person must approve within 7 days.
     ///
     /// Either a second officer runs the same command, or they run `approval grant` and you repeat the

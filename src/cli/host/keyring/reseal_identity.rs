@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use crate::cli::host::tpm;
-use crate::cli::{Failure, Printer};
+use crate::host::tpm;
+use crate::{Failure, Printer};
 
 /// Seal this node's private key to the TPM again, without binding it to PCR 7.
 ///
 /// An upgrade does this automatically, so you need this command only if that has failed. The node does not
 /// need a restart.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ResealIdentityCommand {
+pub(crate) struct ResealIdentityCommand {
     /// The file with the node's sealed private key.
     #[arg(long, value_name = "FILE", default_value = tpm::SEALED_IDENTITY)]
     file: PathBuf,

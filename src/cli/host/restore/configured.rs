@@ -12,11 +12,11 @@ use strongroom_store::{StoreError, aside};
 use strongroom_util::shell;
 
 use super::{Order, Outcome, State};
-use crate::cli::host::handover::Handover;
-use crate::cli::host::node_config::{INSTALLED_CONFIG, NodeConfig, client_of};
-use crate::cli::host::setup::{DATA_DIR, HostFlags, has_systemd, systemd};
-use crate::cli::host::unseal::{NewIdentity, why_sealed};
-use crate::cli::{Exit, Failure};
+use crate::host::handover::Handover;
+use crate::host::node_config::{INSTALLED_CONFIG, NodeConfig, client_of};
+use crate::host::setup::{DATA_DIR, HostFlags, has_systemd, systemd};
+use crate::host::unseal::{NewIdentity, why_sealed};
+use crate::{Exit, Failure};
 
 /// The node on this host.
 pub(super) struct Configured {

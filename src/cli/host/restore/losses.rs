@@ -1,12 +1,12 @@
 //! What a restore from a backup or a disk brings back, and what it loses.
 
 use strongroom_config::Config;
-use strongroom_domain::values::ids::{MachineId, NodeId};
 use strongroom_node::backup::BackupContents;
 use strongroom_node::server::restore::{OldMember, RestorePlan};
+use strongroom_values::ids::{MachineId, NodeId};
 
-use crate::cli::host::backup::BackupReport;
-use crate::cli::output::wrapped;
+use crate::host::backup::BackupReport;
+use crate::output::wrapped;
 
 /// Most machines that the text names.
 const NAMED_MAX: usize = 10;

@@ -36,7 +36,7 @@ use super::identity::load_identity;
 use super::node_config::{INSTALLED_CONFIG, NodeConfig};
 use super::setup::{self, DATA_DIR, HostFlags};
 use super::terminal::Terminal;
-use crate::cli::{Exit, Failure, Global, Printer};
+use crate::{Exit, Failure, Global, Printer};
 
 /// Restore the cluster from a backup or a node's disk.
 ///
@@ -51,7 +51,7 @@ use crate::cli::{Exit, Failure, Global, Printer};
 /// If the node on this host cannot load its private key, for example from the TPM, leave out SOURCE. The
 /// disaster recovery key (offline identity) then restores the same node, and nothing is lost.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct RestoreCommand {
+pub(crate) struct RestoreCommand {
     /// A backup, a folder of backups, or the data directory of a node. The default is the data of the node on
     /// this host.
     source: Option<PathBuf>,

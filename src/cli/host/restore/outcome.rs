@@ -8,20 +8,20 @@ use serde::Serialize;
 use strongroom_client::{Client, ClientError, ClientOptions};
 use strongroom_config::Config;
 use strongroom_domain::salvage::Revealers;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_node::server::load_tls;
 use strongroom_protocol::tls::fingerprint;
 use strongroom_store::aside;
 use strongroom_util::shell;
+use strongroom_values::ids::{NodeId, Timestamp};
 use tokio::time::Instant;
 
 use super::Order;
-use crate::cli::host::health;
-use crate::cli::host::node_config::{INSTALLED_CONFIG, client_of, local_api};
-use crate::cli::host::setup::{has_systemd, invite_nodes, systemd, while_running};
-use crate::cli::host::unseal::uses_tpm;
-use crate::cli::output::{facts, line, minute_of, wrapped};
-use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
+use crate::host::health;
+use crate::host::node_config::{INSTALLED_CONFIG, client_of, local_api};
+use crate::host::setup::{has_systemd, invite_nodes, systemd, while_running};
+use crate::host::unseal::uses_tpm;
+use crate::output::{facts, line, minute_of, wrapped};
+use crate::{Exit, Failure, Global, OutputFormat, Printer};
 
 /// Longest wait for the new node to serve or to pause.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,18 +34,18 @@ const MISSING_NODES: u32 = 2;
 
 /// Scripts rely on the names. They include those of the result of `setup`.
 #[derive(Default, Serialize)]
-pub(in crate::cli::host) struct Outcome {
+pub(in crate::host) struct Outcome {
     /// `restored`, `copied` or `unsealed`.
     origin: &'static str,
     dry_run: bool,
     pub(super) source: PathBuf,
     /// The new cluster, once there is one.
-    pub(in crate::cli::host) cluster: Option<String>,
+    pub(in crate::host) cluster: Option<String>,
     cluster_name: String,
     node: NodeId,
     address: String,
     config: PathBuf,
-    pub(in crate::cli::host) sealed_to_tpm: bool,
+    pub(in crate::host) sealed_to_tpm: bool,
     pub(super) lost: Vec<String>,
     /// A revocation after the source's time is lost, so a person must check these.
     pub(super) who_can_reveal: Option<Revealers>,
@@ -57,13 +57,13 @@ pub(in crate::cli::host) struct Outcome {
     pub(super) survey: Option<serde_json::Value>,
     pub(super) objections: Vec<String>,
     /// The folder with the data that was in the way.
-    pub(in crate::cli::host) moved_aside: Option<PathBuf>,
+    pub(in crate::host) moved_aside: Option<PathBuf>,
     /// The disks that may have more than was restored.
     pub(super) to_salvage: Vec<PathBuf>,
     /// Why the new node does not serve.
     paused: Option<String>,
     #[serde(flatten)]
-    pub(in crate::cli::host) access: Access,
+    pub(in crate::host) access: Access,
     next: Vec<String>,
     /// The text of the plan.
     #[serde(skip)]
@@ -79,13 +79,13 @@ pub(in crate::cli::host) struct Outcome {
 
 /// The ways into the new cluster. Each is empty if it was not made.
 #[derive(Default, Serialize)]
-pub(in crate::cli::host) struct Access {
-    pub(in crate::cli::host) ca_fingerprint: String,
-    pub(in crate::cli::host) join_token: String,
-    pub(in crate::cli::host) join_token_expires_at: String,
-    pub(in crate::cli::host) admin: String,
-    pub(in crate::cli::host) profile: PathBuf,
-    pub(in crate::cli::host) sign_in_link: Option<String>,
+pub(in crate::host) struct Access {
+    pub(in crate::host) ca_fingerprint: String,
+    pub(in crate::host) join_token: String,
+    pub(in crate::host) join_token_expires_at: String,
+    pub(in crate::host) admin: String,
+    pub(in crate::host) profile: PathBuf,
+    pub(in crate::host) sign_in_link: Option<String>,
 }
 
 impl Outcome {
@@ -109,7 +109,7 @@ impl Outcome {
     }
 
     /// Shows the plan, and returns whether to carry it out. A trial run reports its objections with its result.
-    pub(in crate::cli::host) fn show_and_confirm(&self, order: &Order<'_>) -> Result<bool, Failure> {
+    pub(in crate::host) fn show_and_confirm(&self, order: &Order<'_>) -> Result<bool, Failure> {
         if order.printer.format() == OutputFormat::Table {
             let aside = self
                 .moved_aside
@@ -137,7 +137,7 @@ impl Outcome {
     }
 
     /// Notes that the data in `data_dir` is now in `folder`.
-    pub(in crate::cli::host) fn note_moved_aside(&mut self, folder: PathBuf, data_dir: &Path) {
+    pub(in crate::host) fn note_moved_aside(&mut self, folder: PathBuf, data_dir: &Path) {
         self.to_salvage.retain(|disk| disk.canonicalize().ok() != data_dir.canonicalize().ok());
         self.to_salvage.push(folder.clone());
         self.moved_aside = Some(folder);
@@ -180,7 +180,7 @@ impl Outcome {
     }
 
     /// Waits for the node that was started. Returns whether it serves; if not, it is paused.
-    pub(in crate::cli::host) async fn wait_until_serving(
+    pub(in crate::host) async fn wait_until_serving(
         &mut self,
         config: &Config,
         global: &Global,
@@ -215,7 +215,7 @@ impl Outcome {
     }
 
     /// Prints the result. Every way of a restore ends here.
-    pub(in crate::cli::host) fn print(mut self, printer: Printer) -> Result<(), Failure> {
+    pub(in crate::host) fn print(mut self, printer: Printer) -> Result<(), Failure> {
         let steps = if self.dry_run { Vec::new() } else { self.steps() };
         let in_one_line =
             |(text, command): &(String, String)| format!("{text} {command}").trim_end().to_owned();

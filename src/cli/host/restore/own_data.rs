@@ -2,23 +2,23 @@
 
 use clap::Args;
 use strongroom_config::Config;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_node::raft::recovery::{Allowed, Objection};
 use strongroom_node::seal::NodeKey;
 use strongroom_node::server::ServerError;
 use strongroom_node::server::identity::{self, StoredKeyring};
 use strongroom_node::server::recover::{self, RecoverError, RecoveryOrder};
 use strongroom_store::StoreError;
+use strongroom_values::ids::NodeId;
 
 use super::configured::Configured;
 use super::survey::PlanReport;
 use super::{Order, Outcome};
-use crate::cli::host::handover::Handover;
-use crate::cli::host::identity::wrong_identity;
-use crate::cli::host::node_config::NodeConfig;
-use crate::cli::host::setup::systemd;
-use crate::cli::host::unseal::{uses_tpm, why_sealed};
-use crate::cli::{Exit, Failure, Printer};
+use crate::host::handover::Handover;
+use crate::host::identity::wrong_identity;
+use crate::host::node_config::NodeConfig;
+use crate::host::setup::systemd;
+use crate::host::unseal::{uses_tpm, why_sealed};
+use crate::{Exit, Failure, Printer};
 
 /// The risks that the operator accepts in a restore from the node's own data.
 #[derive(Debug, Args)]

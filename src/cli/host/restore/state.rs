@@ -15,13 +15,13 @@ use tempfile::TempDir;
 
 use super::losses::RestoreReport;
 use super::{Order, Outcome};
-use crate::cli::host::backup::open_keyring;
-use crate::cli::host::source::Source;
-use crate::cli::output::facts;
-use crate::cli::{Exit, Failure, Printer};
+use crate::host::backup::open_keyring;
+use crate::host::source::Source;
+use crate::output::facts;
+use crate::{Exit, Failure, Printer};
 
-pub(in crate::cli::host) struct State {
-    pub(in crate::cli::host) contents: BackupContents,
+pub(in crate::host) struct State {
+    pub(in crate::host) contents: BackupContents,
     path: PathBuf,
     /// The folder that holds the state of a disk; `None` for a backup.
     scratch: Option<TempDir>,
@@ -59,7 +59,7 @@ impl State {
     }
 
     /// The outcome of a restore on the node with `config`, as far as it is known without a plan.
-    pub(in crate::cli::host) fn outcome(&self, config: &Config, file: &Path, order: &Order<'_>) -> Outcome {
+    pub(in crate::host) fn outcome(&self, config: &Config, file: &Path, order: &Order<'_>) -> Outcome {
         let mut outcome =
             Outcome::new(if order.is_copy { "copied" } else { "restored" }, config, file, order);
         outcome.source.clone_from(&self.path);
@@ -69,7 +69,7 @@ impl State {
     }
 
     /// Finds out what is lost and what forbids the restore, as if the data directory were empty. Changes nothing.
-    pub(in crate::cli::host) async fn plan(
+    pub(in crate::host) async fn plan(
         &self,
         config: &Config,
         file: &Path,
@@ -116,7 +116,7 @@ impl State {
     }
 
     /// Warns of what the new node cannot do.
-    pub(in crate::cli::host) fn warn(&self, config: &Config, order: &Order<'_>) {
+    pub(in crate::host) fn warn(&self, config: &Config, order: &Order<'_>) {
         let keyring = self.keyring.get();
         if config.tls.is_from_cluster() && keyring.is_some_and(|keyring| keyring.authority().is_none()) {
             order.printer.note(
@@ -133,11 +133,7 @@ impl State {
     }
 
     /// Fills the empty data directory, and returns the id of the new cluster.
-    pub(in crate::cli::host) async fn fill(
-        &self,
-        config: &Config,
-        order: &Order<'_>,
-    ) -> Result<String, Failure> {
+    pub(in crate::host) async fn fill(&self, config: &Config, order: &Order<'_>) -> Result<String, Failure> {
         let keyring = self.keyring(order)?.expect("only a trial run does without the identity");
         Ok(restore::restore_as(config, &self.contents, keyring, order.is_copy).await?.to_string())
     }

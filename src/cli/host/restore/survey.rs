@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_node::raft::recovery::{Loss, Survey, Survivor};
 use strongroom_node::server::recover::RecoveryPlan;
+use strongroom_values::ids::{ClusterId, NodeId};
 
-use crate::cli::output::{cell, table};
+use crate::output::{cell, table};
 
 /// The findings for output. Scripts rely on the names.
 #[derive(Serialize)]
@@ -183,10 +183,10 @@ fn members_text(members: &[MemberReport<'_>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::state::LogPosition;
     use strongroom_node::raft::recovery::{Allowed, KnownMembership, SurveyedMember};
     use strongroom_node::raft::types::Member;
     use strongroom_store::recovery::RecoveryNote;
+    use strongroom_values::ids::LogPosition;
     use uuid::Uuid;
 
     use super::*;
@@ -205,7 +205,7 @@ mod tests {
             last: LogPosition { term: 3, index: 9 },
             committed: 7,
             applied: 6,
-            last_write: Some(strongroom_domain::values::ids::Timestamp(1_700_000_000_000)),
+            last_write: Some(strongroom_values::ids::Timestamp(1_700_000_000_000)),
             leader: None,
             quorum_age_ms: Some(61_000),
             unfit: None,

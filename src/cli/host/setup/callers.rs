@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::host::conflict;
-use crate::cli::Failure;
+use crate::Failure;
 
 /// A leader calls ten times a second, and a node without a leader twice.
 const LISTEN_FOR: Duration = Duration::from_millis(1_500);

@@ -19,18 +19,18 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use strongroom_config::Config;
-use strongroom_domain::values::ids::{ClusterName, NodeId};
 use strongroom_store::aside;
 use strongroom_store::directory::DataDir;
 use strongroom_store::staging::discard;
 use strongroom_util::error::chain;
 use strongroom_util::shell;
+use strongroom_values::ids::{ClusterName, NodeId};
 
 use super::settings::Addresses;
 use super::systemd;
-use crate::cli::host::tpm::SEALED_IDENTITY;
-use crate::cli::whole_file::{IfExists, WholeFile};
-use crate::cli::{Exit, Failure};
+use crate::host::tpm::SEALED_IDENTITY;
+use crate::whole_file::{IfExists, WholeFile};
+use crate::{Exit, Failure};
 
 const CONFIG_FILE: &str = "node.toml";
 const NOTE_FILE: &str = "unfinished.json";

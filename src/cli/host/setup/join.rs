@@ -10,19 +10,19 @@ use rustix::fs::Mode;
 use serde_json::json;
 use strongroom_client::{Client, ClientError};
 use strongroom_config::Config;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_node::raft::now;
 use strongroom_node::server::{ServerError, credential, identity, load_tls};
 use strongroom_protocol::proto::{Credential, StatusResponse};
 use strongroom_protocol::tls::{CertificateFacts, Token};
+use strongroom_values::ids::NodeId;
 use tokio::time::Instant;
 
 use super::host::{Host, Purpose, Work};
 use super::is_taken;
 use super::settings::HostFlags;
-use crate::cli::failure::approval_of;
-use crate::cli::output::{facts, wrapped};
-use crate::cli::{Exit, Failure, Global, Printer, profile};
+use crate::failure::approval_of;
+use crate::output::{facts, wrapped};
+use crate::{Exit, Failure, Global, Printer, profile};
 
 /// Stands in the configuration until the cluster has chosen the id.
 const UNKNOWN_ID: NodeId = 1;
@@ -34,7 +34,7 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 const COMPARISON_POLL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct JoinCommand {
+pub(crate) struct JoinCommand {
     /// The token from `setup` or `member invite`. If you leave it out or use -, it is read from standard
     /// input, which hides it from other users of the host.
     #[arg(value_name = "TOKEN")]
@@ -44,7 +44,7 @@ pub(in crate::cli) struct JoinCommand {
 }
 
 impl JoinCommand {
-    pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+    pub(crate) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let text = profile::token_text(self.token.as_deref())?;
         // On a complete cluster `setup` prints an empty token, which a script that is repeated passes on.
         let is_empty = text.expose().trim_ascii().is_empty();

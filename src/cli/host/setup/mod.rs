@@ -15,8 +15,8 @@ mod welcome;
 
 use clap::Args;
 use strongroom_config::Config;
-use strongroom_domain::values::ids::{ClusterName, NodeId};
 use strongroom_node::server::{self, ServerError};
+use strongroom_values::ids::{ClusterName, NodeId};
 
 use self::host::{Host, Purpose, Work, conflict};
 pub(super) use self::join::JoinCommand;
@@ -26,12 +26,12 @@ pub(super) use self::settings::HostFlags;
 pub(super) use self::systemd::{DATA_DIR, has_systemd};
 use self::welcome::{Administrator, Origin};
 pub(super) use self::welcome::{invite_nodes, while_running};
-use crate::cli::{Failure, Global, Printer};
+use crate::{Failure, Global, Printer};
 
 const FIRST_NODE: NodeId = 1;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct SetupCommand {
+pub(crate) struct SetupCommand {
     /// The name of the new cluster, such as acme. If this host is already a node of that cluster, the command
     /// prints a new token as long as the cluster has fewer than three nodes.
     #[arg(long, value_name = "NAME")]

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use strongroom_domain::values::secret::Secret;
 use strongroom_node::seal::{NodeKey, offline_identity, offline_recipient};
+use strongroom_values::secret::Secret;
 
 use super::host::{Host, Purpose, Work};
-use crate::cli::host::terminal::Terminal;
-use crate::cli::whole_file::{IfExists, WholeFile};
-use crate::cli::{Exit, Failure};
+use crate::host::terminal::Terminal;
+use crate::whole_file::{IfExists, WholeFile};
+use crate::{Exit, Failure};
 
 const FIELD: &str = "offline-identity-out";
 /// The characters at the end of the identity that a person types to confirm it: its checksum.

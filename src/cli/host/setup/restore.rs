@@ -11,18 +11,18 @@ use strongroom_util::private_file::directory_of;
 use super::host::{Host, Purpose, Work, unfinished_in};
 use super::welcome::{self, Administrator, Origin, while_running};
 use super::{HostFlags, is_taken};
-use crate::cli::host::restore::{Access, Order, Outcome, State};
-use crate::cli::host::unseal::rename_as_old;
-use crate::cli::{Failure, Printer};
+use crate::host::restore::{Access, Order, Outcome, State};
+use crate::host::unseal::rename_as_old;
+use crate::{Failure, Printer};
 
 /// Whether the configuration at `path` was written by an interrupted restore of `state`.
-pub(in crate::cli::host) fn is_restoring(path: &Path, state: &State, is_copy: bool) -> bool {
+pub(in crate::host) fn is_restoring(path: &Path, state: &State, is_copy: bool) -> bool {
     unfinished_in(directory_of(path))
         .is_ok_and(|work| work.is_some_and(|work| work.purpose == purpose(state, is_copy)))
 }
 
 /// Makes this host the first node of a new cluster with `state`.
-pub(in crate::cli::host) async fn restore(
+pub(in crate::host) async fn restore(
     state: &State,
     flags: &HostFlags,
     admin: Option<&str>,

@@ -7,19 +7,19 @@ use clap::Args;
 use strongroom_config::{API_PORT, Config, WEB_PORT};
 
 use super::host::conflict;
-use crate::cli::{Exit, Failure, Printer};
 use crate::install::tool;
+use crate::{Exit, Failure, Printer};
 
 /// Longest host name, in bytes (RFC 1035).
 const NAME_MAX_BYTES: usize = 253;
 
 /// Where the node lives, and how others reach it.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct HostFlags {
+pub(crate) struct HostFlags {
     /// Keep all files in this directory, and do not use systemd or the TPM. Start the node with `strongroom
     /// server --config DIR/node.toml`.
     #[arg(long, value_name = "DIR")]
-    pub(in crate::cli) dir: Option<PathBuf>,
+    pub(crate) dir: Option<PathBuf>,
     /// The DNS name or IP address at which other hosts reach this one. The default is its fully qualified
     /// name if that resolves, or else its first IP address.
     #[arg(long, value_name = "HOST", value_parser = parse_host)]
@@ -33,7 +33,7 @@ pub(in crate::cli) struct HostFlags {
     zone: Option<String>,
     /// Store the node's private key in an unencrypted file, even if the host has a TPM.
     #[arg(long)]
-    pub(in crate::cli) no_tpm: bool,
+    pub(crate) no_tpm: bool,
 }
 
 /// The addresses of a new node.
@@ -72,7 +72,7 @@ impl HostFlags {
     }
 
     /// Checks that the flags do not contradict the node that exists.
-    pub(in crate::cli) fn check_same(&self, config: &Config, how_to_clear: &str) -> Result<(), Failure> {
+    pub(crate) fn check_same(&self, config: &Config, how_to_clear: &str) -> Result<(), Failure> {
         let api = &config.advertise.api;
         let (host, port) = api.rsplit_once(':').unwrap_or_default();
         if self.address.as_ref().is_some_and(|given| !given.eq_ignore_ascii_case(host))

@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 
 use strongroom_node::seal::NodeKey;
 
-use crate::cli::host::tpm::{self, SEALED_IDENTITY};
-use crate::cli::{Exit, Failure};
+use crate::host::tpm;
+use crate::host::tpm::SEALED_IDENTITY;
 use crate::install::tool;
+use crate::{Exit, Failure};
 
 pub(super) const CONFIG_DIR: &str = "/etc/strongroom";
-pub(in crate::cli) const DATA_DIR: &str = "/var/lib/strongroom";
+pub(crate) const DATA_DIR: &str = "/var/lib/strongroom";
 pub(super) const BACKUPS: &str = "/var/backups/strongroom";
 pub(super) const DROP_INS: &str = "/etc/systemd/system/strongroom.service.d";
 /// For commands that root runs. The service gets the identity from systemd.
@@ -22,12 +23,12 @@ const SEALED_DROP_IN: &str = "sealed-identity.conf";
 const TPM_DEVICE: &str = "/dev/tpmrm0";
 
 /// Whether systemd runs this host.
-pub(in crate::cli) fn has_systemd() -> bool {
+pub(crate) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").is_dir()
 }
 
 /// Checks that this process can set up the service.
-pub(in crate::cli) fn check_usable() -> Result<(), Failure> {
+pub(crate) fn check_usable() -> Result<(), Failure> {
     let refused = |what: &str, hint: &str| {
         Failure::new(Exit::Invalid, what)
             .with_hint(format!("{hint}, or give --dir DIR to run the node yourself"))
@@ -52,7 +53,7 @@ pub(in crate::cli) fn check_usable() -> Result<(), Failure> {
 }
 
 /// The files of an identity that is sealed to the TPM.
-pub(in crate::cli) fn sealing_files() -> impl Iterator<Item = PathBuf> {
+pub(crate) fn sealing_files() -> impl Iterator<Item = PathBuf> {
     [SEALED_IDENTITY.into(), Path::new(DROP_INS).join(SEALED_DROP_IN)].into_iter()
 }
 
@@ -84,7 +85,7 @@ pub(super) fn seal_new_identity() -> Result<Option<Vec<u8>>, Failure> {
 }
 
 /// Gives the data that root has made to the user of the service.
-pub(in crate::cli) fn give_data_to_service() -> Result<(), Failure> {
+pub(crate) fn give_data_to_service() -> Result<(), Failure> {
     // The slash leads through a link in place of the directory. No other link is followed.
     let given = tool::run(tool::command("chown").args(["-R", "strongroom:", &format!("{DATA_DIR}/")]));
     given.map(drop).map_err(|error| {
@@ -95,7 +96,7 @@ pub(in crate::cli) fn give_data_to_service() -> Result<(), Failure> {
     })
 }
 
-pub(in crate::cli) fn start() -> Result<(), Failure> {
+pub(crate) fn start() -> Result<(), Failure> {
     systemctl(&["daemon-reload"])?;
     let started = systemctl(&["enable", "--now", UNIT]);
     started.map(drop).map_err(|failure| {
@@ -104,7 +105,7 @@ pub(in crate::cli) fn start() -> Result<(), Failure> {
 }
 
 /// Stops the service until it is started again, or the host boots.
-pub(in crate::cli) fn halt() -> Result<(), Failure> {
+pub(crate) fn halt() -> Result<(), Failure> {
     systemctl(&["stop", UNIT]).map(drop)
 }
 

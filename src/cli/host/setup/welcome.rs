@@ -12,19 +12,19 @@ use strongroom_config::Config;
 use strongroom_domain::access::credentials::setup::SETUP_INVITATION_HOURS;
 use strongroom_domain::access::people::leavers::UNNAMED_ADMINISTRATOR;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Identity, NodeId, Role, Timestamp};
 use strongroom_node::server::{Server, StopSignals};
 use strongroom_node::service::sessions::LINK_LIFETIME_MS;
 use strongroom_protocol::proto::{Directory, Invitation, InviteRequest, StatusResponse};
 use strongroom_protocol::tls::{Tls, TlsPaths, Token, fingerprint};
 use strongroom_util::shell;
+use strongroom_values::ids::{Identity, NodeId, Role, Timestamp};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::host::{Host, Work, conflict};
-use crate::cli::host::node_config::{client_of, local_api};
-use crate::cli::output::{facts, minute_of, wrapped};
-use crate::cli::{Exit, Failure, Global, profile, system};
+use crate::host::node_config::{client_of, local_api};
+use crate::output::{facts, minute_of, wrapped};
+use crate::{Exit, Failure, Global, profile, system};
 
 /// With this many nodes, the cluster tolerates one failure.
 const COMPLETE_NODES: u32 = 3;
@@ -158,7 +158,7 @@ pub(super) async fn prepare(
 }
 
 /// Does `work` while the node runs. Without systemd, a node that did not run before is started and stopped again.
-pub(in crate::cli) async fn while_running<T>(
+pub(crate) async fn while_running<T>(
     config: &Config,
     is_service: bool,
     work: impl Future<Output = Result<T, Failure>>,
@@ -248,10 +248,7 @@ pub(super) async fn ask(
     })
 }
 
-pub(in crate::cli) async fn invite_nodes(
-    inviter: &Client,
-    nodes: u32,
-) -> Result<(Invitation, Token), ClientError> {
+pub(crate) async fn invite_nodes(inviter: &Client, nodes: u32) -> Result<(Invitation, Token), ClientError> {
     inviter.invite(InviteRequest { nodes, hours: INVITATION_HOURS, ..InviteRequest::default() }).await
 }
 

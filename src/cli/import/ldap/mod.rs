@@ -12,23 +12,23 @@ use clap::Args;
 use strongroom_config::{DirectorySettings, Loaded, Overrides};
 use strongroom_directory::{AccountState, Directory, DirectoryError, PEOPLE, PERSON_ATTRIBUTES, Search};
 use strongroom_domain::access::people::accounts::AccountStatus;
-use strongroom_domain::values::ids::{Invalid, Timestamp};
+use strongroom_import::{AccountRow, ImportFormat};
 use strongroom_protocol::clock::now;
+use strongroom_values::ids::{Invalid, Timestamp};
 
 use self::export::{Export, Seen};
 use super::FileArgs;
 use super::people::{LeaverLimit, OF_DIRECTORY, PeopleCounts, PeopleImport};
 use super::run::{ImportRun, PRINTED_MAX, Purpose};
 use super::source::SourceFile;
-use crate::cli::host::INSTALLED_CONFIG;
-use crate::cli::{Exit, Failure, Global, Printer};
-use crate::import::{AccountRow, ImportFormat};
+use crate::host::INSTALLED_CONFIG;
+use crate::{Exit, Failure, Global, Printer};
 
 /// Most people of a domain. They are all read before the first one is sent.
 const PEOPLE_MAX: usize = 1_000_000;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct LdapArgs {
+pub(crate) struct LdapArgs {
     /// A node's configuration file, or a file that contains only the `directory` section.
     #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
     config: PathBuf,

@@ -1,10 +1,10 @@
 //! The directory as a source, against a mock.
 
 use strongroom_directory::mock::{BASE, Controller, Object};
-use strongroom_domain::values::secrets::bitlocker;
+use strongroom_import::{ImportDefaults, ImportError, ImportRecord, ImportRow, rows};
+use strongroom_values::secrets::bitlocker;
 
 use super::*;
-use crate::import::{ImportDefaults, ImportError, ImportRecord, ImportRow, rows};
 
 fn computer(name: &str, control: &str) -> Object {
     Object::new(&format!("CN={name},OU=Berlin,{BASE}"))

@@ -1,5 +1,7 @@
 //! Which keys require approval at feature levels 1 to 11. The current rules are in [`need`](super::need).
 
+use strongroom_values::ids::MachineId;
+
 use super::need::{is_lost, opened_by};
 use crate::access::names::{names_of, with_domain};
 use crate::keys::KeyRecord;
@@ -7,7 +9,6 @@ use crate::legacy::{EMPTY_DOMAIN_MATCHES, EXACT_MACHINE_NAMES};
 use crate::policy::document::Policy;
 use crate::state::features::FeatureLevel;
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
 
 /// Whether a reveal of `key` requires approval.
 pub(super) fn requires_approval<R: Rows>(

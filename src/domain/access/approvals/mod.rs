@@ -26,15 +26,14 @@ pub mod reveal;
 pub mod second;
 mod targets;
 
+use serde::{Deserialize, Serialize};
+use strongroom_values::tally::Slots;
+
 pub use self::request::{Listed, Request, RequestedAction};
 pub use super::records::control::is_on;
-
-use serde::{Deserialize, Serialize};
-
 use crate::policy::document::Policy;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError};
-use crate::values::tally::Slots;
 
 /// Under two-person control, the reveals per person and day that need no approval, unless the policy sets its own
 /// limit.

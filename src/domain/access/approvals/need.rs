@@ -17,6 +17,8 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::{KeyId, Timestamp, UserName};
 
 use crate::access::computer::Computer;
 use crate::access::people::UserNames;
@@ -31,8 +33,6 @@ use crate::policy::patterns::{PatternSet, PatternTargets};
 use crate::state::features::{self, FeatureLevel, feature_level};
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError};
-use crate::values::digest::Canonical;
-use crate::values::ids::{KeyId, Timestamp, UserName};
 use crate::{legacy, policy};
 
 /// The computers that `key` may open: its own, one that is being merged into it, and those with the same secret.

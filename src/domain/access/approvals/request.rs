@@ -5,18 +5,18 @@ use std::fmt;
 
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
+use strongroom_values::certificates::PublicKeyHash;
+use strongroom_values::ids::{Identity, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
+use strongroom_values::order::Order as _;
+use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 use uuid::Uuid;
 
-use crate::access::credentials::enrolment::PublicKeyHash;
 use crate::access::credentials::invitations::{Invitee, Seat};
 use crate::access::records::labels::NAMES_MAX;
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
-use crate::order::Order as _;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{Identity, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
-use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 use crate::{legacy, policy};
 
 /// Most stored requests.

@@ -1,14 +1,14 @@
 //! Requests to reveal a single key that requires approval.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
+use strongroom_values::refusal::Refusal;
 
 use crate::access::records::denial::Denial;
 use crate::policy::document::Policy;
 use crate::state::growth::AddedRow;
 use crate::state::rows::{joined, row};
 use crate::state::{Row as _, Rows, StateError, Table};
-use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
-use crate::values::refusal::Refusal;
 
 /// Most reveals that can await approval at a time.
 pub const APPROVALS_MAX: usize = 1_000;

@@ -5,14 +5,16 @@
 //! own profile. Under two-person control, that profile therefore cannot approve, and only root can approve its
 //! requests.
 
+use strongroom_values::ids::{Identity, Role};
+use strongroom_values::refusal::Refusal;
+
 use super::many::ManyRequest;
 use super::request::{Request, RequestedAction};
 use crate::access::credentials::invitations::ProfileRecord;
 use crate::access::credentials::latest::Source;
 use crate::access::credentials::setup::is_left_by_setup;
+use crate::policy::is_second;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Identity, Role};
-use crate::values::refusal::Refusal;
 
 /// Refuses an approver who uses the profile that `setup` created.
 pub fn check_credential<R: Rows>(rows: &R, source: &Source) -> Result<Result<(), Refusal>, StateError> {
@@ -39,7 +41,7 @@ impl Request {
             matches!(&self.deed, RequestedAction::Admit { invitee, .. } if invitee.is_person(&by.name));
         let why = match by.role {
             Role::Node => return Ok(Ok(())),
-            Role::Officer if !by.is_second_to(&self.asked_by.person()) => {
+            Role::Officer if !is_second(by, &self.asked_by.person()) => {
                 "nobody approves what they asked for themselves: ask another officer, or give --as-node as root on a node"
             }
             Role::Officer if admits_approver => "nobody approves their own admission",

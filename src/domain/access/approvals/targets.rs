@@ -1,11 +1,12 @@
 //! Reads the names, OUs and users of a computer that the policy's patterns are matched against.
 
+use strongroom_values::ids::{Timestamp, UserName};
+
 use crate::access::people::UserNames;
 use crate::access::records::machine_access::MachineAccess;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets, forms, is_of_people, units};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Timestamp, UserName};
 
 impl PatternTargets {
     /// Every current and former name and OU of the computer, and every name of the users who have been assigned to it

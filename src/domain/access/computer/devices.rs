@@ -7,12 +7,13 @@
 //! A device of `None` is a caller with another credential, such as a certificate that was issued by hand. It is fully
 //! trusted. An agent or an importer without any credential is refused when its command is applied.
 
+use strongroom_values::ids::{DeviceId, KeyId, Role};
+
 use crate::access::records::assignments::{AssignedBy, Assignment};
 use crate::access::records::devices::{KnownDevice, TrustLevel};
 use crate::access::records::machine_access::MachineAccess;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
-use crate::values::ids::{DeviceId, KeyId, Role};
 
 impl MachineAccess {
     /// The device with this id.

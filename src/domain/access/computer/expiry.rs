@@ -7,13 +7,14 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_values::ids::Timestamp;
+use strongroom_values::tally::DAY_MS;
+
 use super::Computer;
 use super::primary_user::DriveUse;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::usage::Installation;
 use crate::policy::document::LAPSE_DAYS_DEFAULT;
-use crate::values::ids::Timestamp;
-use crate::values::tally::DAY_MS;
 
 /// When and why an assignment will end, unless something changes before then.
 type End = (Timestamp, EndCause);

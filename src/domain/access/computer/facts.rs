@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::ops::Deref;
 
+use strongroom_values::ids::{RequestId, Timestamp, UserName};
+
 use super::Computer;
 use crate::access::people::UserNames;
 use crate::access::records::assignments::Assignment;
@@ -11,7 +13,6 @@ use crate::access::records::key_past::KeyPast;
 use crate::keys::sources::KeySources;
 use crate::keys::{KeyHistory, KeyRecord};
 use crate::state::features::FeatureLevel;
-use crate::values::ids::{RequestId, Timestamp, UserName};
 
 /// A [`Computer`], with what other rows say about its past. Unlike a `Computer`, it cannot be changed.
 #[derive(Debug)]

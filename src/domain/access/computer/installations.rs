@@ -7,11 +7,12 @@
 //! - A silent device is *replaced* by a later one that is verified or accepted, or by an authoritative successor.
 //! - A renamed computer is not replaced by one that takes its old name. The newcomer is a *second computer*.
 
+use strongroom_values::ids::{DeviceId, MachineId, Timestamp};
+use strongroom_values::typed::lower;
+
 use super::Computer;
 use crate::access::records::devices::{DEVICES_MAX, KnownDevice, TrustLevel};
 use crate::access::records::usage::{Installation, host_of};
-use crate::values::ids::{DeviceId, MachineId, Timestamp};
-use crate::values::typed::lower;
 
 impl Computer {
     /// Whether an agent other than `id` may still be this computer.

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::tally::DAY_MS;
+
 use super::Computer;
 use crate::access::records::devices::TrustLevel;
 use crate::access::records::drives::is_in_use;
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Installation;
+use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
-use crate::keys::{KeyRecord, KeyState};
-use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
-use crate::values::tally::DAY_MS;
 
 /// If two replaced keys are both in use within this many days, they are on clones of one disk. A single one may be on a
 /// restored image.

@@ -2,13 +2,14 @@
 //! assignment. Anybody else expires `lapse_days` after they were last seen, but not before a device has seen a later
 //! user.
 
+use strongroom_values::ids::Timestamp;
+use strongroom_values::limits::USERS_MAX;
+use strongroom_values::tally::DAY_MS;
+
 use super::Computer;
 use super::expiry::after;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::machine_access::MachineAccess;
-use crate::machines::reported::facts::USERS_MAX;
-use crate::values::ids::Timestamp;
-use crate::values::tally::DAY_MS;
 
 /// The users of one report get timestamps a millisecond apart, to keep their order. Users within this span count as
 /// seen together.

@@ -7,11 +7,11 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{RequestId, Timestamp};
 use uuid::Uuid;
 
 use crate::access::records::assignments::Assignment;
 use crate::access::records::listings::{Listing, Stated, Tie, user_hash};
-use crate::values::ids::{RequestId, Timestamp};
 
 /// The listings of a computer that are in effect, in the order in which they were first imported.
 pub(crate) struct Listings<'a>(pub Vec<&'a Listing>);

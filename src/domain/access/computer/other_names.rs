@@ -1,11 +1,12 @@
 //! Compares assignments across the linked names of one person, such as `CORP\ada` and `ada@corp.example`.
 //! `access::updates::import::other_names` explains why imports need this.
 
+use strongroom_values::ids::{Timestamp, UserName};
+
 use super::Computer;
 use crate::access::people::UserNames;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::imports::in_effect;
-use crate::values::ids::{Timestamp, UserName};
 
 impl Computer {
     /// When an import would have ended `assignment`, had its user not been linked to the imported name at the time.

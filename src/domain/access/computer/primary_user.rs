@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_values::ids::{DeviceId, Timestamp};
+
 use super::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::usage::{Account, Installation};
-use crate::values::ids::{DeviceId, Timestamp};
 
 /// How many of the most recent days with a sign-in are used to find the primary user.
 pub(crate) const DAYS_OF_USE: usize = 10;

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{DeviceId, Timestamp, UserName};
+
 use super::Computer;
 use crate::access::people::UserNames;
 use crate::access::records::assignments::{AssignedBy, Assignment};
@@ -11,7 +13,6 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::releases::NameDigest;
 use crate::access::records::usage::Account;
 use crate::machines::MachineRecord;
-use crate::values::ids::{DeviceId, Timestamp, UserName};
 
 impl Computer {
     /// The assignments under one of these `names`, ended or not.

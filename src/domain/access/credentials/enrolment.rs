@@ -14,7 +14,10 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
+use strongroom_values::certificates::{ComputerCertificate, PublicKeyHash};
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::{DeviceId, EnrolmentKeyId, Identity, MachineId, Timestamp};
+use strongroom_values::typed::lower;
 
 use crate::access::names::{CALLED_MAX, resolve};
 use crate::access::records::lookup;
@@ -22,11 +25,6 @@ use crate::access::records::usage::Usage;
 use crate::state::growth::AddedRow;
 use crate::state::rows::row;
 use crate::state::{Rows, State, StateError, Table};
-use crate::values::digest::Canonical;
-use crate::values::ids::{
-    ClusterName, DeviceId, EnrolmentKeyId, Identity, MachineId, RequestId, Role, Timestamp,
-};
-use crate::values::typed::lower;
 
 /// Most devices that one enrolment key enrols.
 pub const DEVICES_PER_KEY_MAX: u32 = 1_000_000;
@@ -53,20 +51,6 @@ pub enum EnrolmentAction {
     EnrolComputer { certificate: ComputerCertificate, public_key: PublicKeyHash },
 }
 
-/// A certificate from a company CA that has a DNS name and no Strongroom identity, such as AD CS issues to the
-/// computers of a domain.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ComputerCertificate {
-    /// The DNS name.
-    pub machine: MachineId,
-    /// An id derived from the certificate's public key.
-    pub holder: DeviceId,
-    /// When the certificate becomes valid.
-    pub issued_at: Timestamp,
-    /// The serial number and issuer, for display.
-    pub name: String,
-}
-
 /// The newest computer certificates that have enrolled a name. Neither these nor older ones can enrol another device,
 /// so a replaced disk cannot take the computer back. The row remains after a release or a purge, so it holds only a
 /// digest of the name.
@@ -79,9 +63,6 @@ pub struct UsedCertificates {
     /// The [`ComputerCertificate::holder`] of each.
     pub holders: Vec<DeviceId>,
 }
-
-/// SHA-256 of a public key (SubjectPublicKeyInfo, DER).
-pub type PublicKeyHash = [u8; 32];
 
 /// The names that an enrolment key may enrol.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,21 +159,6 @@ impl UsedCertificates {
         let is_new = certificate.issued_at == self.issued_at && !self.holders.contains(&certificate.holder);
         self.holders.push(certificate.holder);
         (is_new && self.holders.len() <= CERTIFICATES_PER_SECOND_MAX).then_some(self)
-    }
-}
-
-impl EnrolmentKeyId {
-    /// The placeholder for a device that enrolled without a key. No secret has this id.
-    pub const NONE: Self = Self(Uuid::nil());
-
-    /// The id of the key with this secret.
-    pub fn of_secret(secret: &[u8]) -> Self {
-        Self(RequestId::derived(&[b"enrolment key", secret]).0)
-    }
-
-    /// The identity of a caller who has only this key.
-    pub fn holder(self, cluster: ClusterName) -> Identity {
-        Identity { cluster, role: Role::Agent, name: format!("enrolment-key-{self}") }
     }
 }
 

@@ -5,18 +5,18 @@
 //! anybody.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::certificates::PublicKeyHash;
+use strongroom_values::ids::{
+    ClusterId, ClusterName, DeviceId, Identity, NodeId, RequestId, Role, Timestamp, person_of,
+};
+use strongroom_values::tally::DAY_MS;
 
-use super::enrolment::PublicKeyHash;
 use super::scope::Scope;
 use crate::access::records::control;
 use crate::cluster::{ClusterRecord, KeyringRecord, lookup};
 use crate::policy::{self, Operation};
 use crate::state::rows::{ONLY_ROW, number_key, row};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{
-    ClusterId, ClusterName, DeviceId, Identity, NodeId, RequestId, Role, Timestamp, person_of,
-};
-use crate::values::tally::DAY_MS;
 
 /// Longest life of an invitation, in hours: 30 days.
 pub const INVITATION_HOURS_MAX: u32 = 30 * 24;
@@ -175,18 +175,6 @@ pub struct KnownAuthority {
     pub holder: DeviceId,
     /// The version of the data key at that time. The CA changes together with the data key.
     pub key_version: u32,
-}
-
-impl RequestId {
-    /// The id of the invitation whose token has this secret.
-    pub fn of_invitation(secret: &[u8]) -> Self {
-        Self::derived(&[b"invitation", secret])
-    }
-
-    /// The identity, in `role`, of a caller whose only credential is this invitation.
-    pub fn invitee(self, cluster: ClusterName, role: Role) -> Identity {
-        Identity { cluster, role, name: format!("invitation-{self}") }
-    }
 }
 
 impl Invitee {

@@ -1,10 +1,10 @@
 //! Where a request came from, and how its caller has proved its identity.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{DeviceId, NodeId};
 
 use super::scope::Scope;
 use super::source::Subject;
-use crate::values::ids::{DeviceId, NodeId};
 
 /// What the node that received a request knows of its caller, beyond the identity.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,6 +10,7 @@
 //! | [`latest`] | the origin and the credential of a request, as the rules use them |
 //! | [`source`] | the stored form of that origin, accounts at an identity provider, and portal sessions |
 
+mod as_text;
 pub mod enrolment;
 pub mod invitations;
 pub mod latest;

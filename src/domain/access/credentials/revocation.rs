@@ -6,11 +6,11 @@
 //! entry that carries its last part.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::certificates::{ListHeading, ListScope};
+use strongroom_values::ids::Timestamp;
 
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
-use crate::values::digest::Canonical;
-use crate::values::ids::Timestamp;
 
 /// Bytes in each part of a list but the last.
 pub const LIST_PART_BYTES: usize = 256 * 1024;
@@ -20,43 +20,9 @@ pub const LIST_MAX_BYTES: usize = 8 * 1024 * 1024;
 pub const LISTS_MAX_BYTES: usize = 64 * 1024 * 1024;
 /// Most lists. Each key of a CA has one for each distribution point, and perhaps a delta list.
 pub const LISTS_MAX: usize = 256;
-/// Longest name of a list, in bytes.
-pub const LIST_NAME_MAX_BYTES: usize = 512;
-/// In the name of a delta list, these words follow the opening bracket.
-pub const DELTA_MARK: &str = "delta, ";
 /// How long an incomplete list may wait for its next part before an older list may replace it. The node that was
 /// sending it may have failed.
 pub const LIST_STALL_MS: u64 = 60_000;
-
-/// A SHA-256 that identifies the certificates that a list covers: the name and key of its CA, its distribution point,
-/// and whether it is a delta list. Only lists of one scope replace each other.
-pub type ListScope = [u8; 32];
-
-/// Orders the lists of one scope (RFC 5280, 5.2.3).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ListVersion {
-    /// The CRL number, big endian.
-    pub number: Option<[u8; 32]>,
-    /// When the list was issued, by the clock of its CA.
-    pub made_at: Timestamp,
-}
-
-/// The metadata that the proposing node has read from a list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ListHeading {
-    /// Which certificates the list covers.
-    pub scope: ListScope,
-    /// How new the list is.
-    pub version: ListVersion,
-    /// The issuer, number and time, for display.
-    pub name: String,
-    /// How many certificates the list revokes.
-    pub entries: u64,
-    /// The length of the list.
-    pub bytes: usize,
-    /// The [`list_digest`] of the list.
-    pub digest: [u8; 32],
-}
 
 /// A part of a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,28 +58,16 @@ pub struct ArrivingList {
     pub at: Timestamp,
 }
 
-impl ListVersion {
-    /// Compares the CRL numbers, and the issue times only if a number is missing or both are equal. If only times were
-    /// compared, a list from a CA whose clock was ahead would outrank all later lists.
-    pub fn is_newer_than(&self, other: &Self) -> bool {
-        let by_number = self.number.zip(other.number).map(|(number, other_number)| number.cmp(&other_number));
-        by_number.filter(|order| order.is_ne()).unwrap_or(self.made_at.cmp(&other.made_at)).is_gt()
-    }
-}
-
-impl ListHeading {
-    /// How many parts the list has.
-    pub fn parts(&self) -> usize {
-        self.bytes.div_ceil(LIST_PART_BYTES)
+impl ListPart {
+    /// How many parts `list` has.
+    pub fn count(list: &ListHeading) -> usize {
+        list.bytes.div_ceil(LIST_PART_BYTES)
     }
 
-    /// The parts of the list, whose bytes are `der`.
-    pub fn split<'a>(&'a self, der: &'a [u8]) -> impl Iterator<Item = ListPart> + 'a {
-        let part = |(place, content): (usize, &[u8])| ListPart {
-            list: self.digest,
-            place,
-            content: content.to_vec(),
-        };
+    /// The parts of `list`, whose bytes are `der`.
+    pub fn split<'a>(list: &'a ListHeading, der: &'a [u8]) -> impl Iterator<Item = Self> + 'a {
+        let part =
+            |(place, content): (usize, &[u8])| Self { list: list.digest, place, content: content.to_vec() };
         der.chunks(LIST_PART_BYTES).enumerate().map(part)
     }
 
@@ -121,16 +75,14 @@ impl ListHeading {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<R: Rows>(&self, rows: &R) -> Result<Vec<u8>, StateError> {
-        let mut der = Vec::with_capacity(self.bytes);
-        for place in 0..self.parts() {
-            der.extend(rows.required::<ListPart>(&ListPart::row_key(&self.digest, place))?.content);
+    pub fn join<R: Rows>(rows: &R, list: &ListHeading) -> Result<Vec<u8>, StateError> {
+        let mut der = Vec::with_capacity(list.bytes);
+        for place in 0..Self::count(list) {
+            der.extend(rows.required::<Self>(&Self::row_key(&list.digest, place))?.content);
         }
         Ok(der)
     }
-}
 
-impl ListPart {
     /// The row key of a part.
     pub fn row_key(list: &[u8; 32], place: usize) -> Vec<u8> {
         [list.as_slice(), &(place as u64).to_be_bytes()].concat()
@@ -168,17 +120,6 @@ impl ListRecord {
             _ => Some(0),
         }
     }
-}
-
-/// The digest of a list (DER).
-pub fn list_digest(der: &[u8]) -> [u8; 32] {
-    Canonical::new("strongroom revocation list v1").bytes(der).sha256()
-}
-
-/// The scope of a list of the CA with this name and public key.
-pub fn list_scope(issuer: &[u8], public_key: &[u8], distribution_point: &[u8], is_delta: bool) -> ListScope {
-    let canonical = Canonical::new("strongroom revocation scope v1").bytes(issuer).bytes(public_key);
-    canonical.bytes(distribution_point).number(is_delta.into()).sha256()
 }
 
 row!(ListPart, RevocationPart, |part| Self::row_key(&part.list, part.place));

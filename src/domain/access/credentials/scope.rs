@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Invalid, MachineId, Role};
 
 use super::invitations::ProfileRecord;
 use super::latest::{Credential, Source};
@@ -19,7 +20,6 @@ use crate::policy::document::Policy;
 use crate::policy::latest;
 use crate::policy::patterns::{MachinePatterns, PatternTargets};
 use crate::state::{Row, Rows, StateError};
-use crate::values::ids::{Invalid, MachineId, Role};
 
 /// Most groups in a scope, which has to fit into a cookie.
 pub const SCOPE_GROUPS_MAX: usize = 16;

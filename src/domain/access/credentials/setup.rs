@@ -3,12 +3,13 @@
 //! Several people may have a copy of that profile, so it cannot [approve requests](crate::access::approvals::second).
 //! No stored flag identifies it, so it is recognised by its roles and by how its invitation was made and used.
 
+use strongroom_values::ids::{Role, Timestamp};
+use strongroom_values::tally::HOUR_MS;
+
 use super::invitations::{INVITATIONS_MAX, InvitationRecord, Invitee, PROFILES_MAX, ProfileRecord};
 use crate::cluster::ClusterRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Role, Timestamp};
-use crate::values::tally::HOUR_MS;
 
 /// The roles of the profile that `setup` creates, in the order in which a profile stores them.
 const ROLES_OF_SETUP: [Role; 4] = [Role::Officer, Role::Auditor, Role::Operator, Role::Importer];

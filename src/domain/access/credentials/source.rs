@@ -3,9 +3,9 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Invalid, NodeId, is_plain};
 
 use crate::state::rows::row;
-use crate::values::ids::{Invalid, NodeId, is_plain};
 
 /// Longest subject with its issuer, in bytes. OpenID Connect allows 255 for the subject alone.
 pub const SUBJECT_MAX_BYTES: usize = 512;
@@ -50,7 +50,7 @@ impl fmt::Display for Subject {
 /// share a row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionGeneration {
-    /// The [person](crate::values::ids::Identity::person).
+    /// The [person](strongroom_values::ids::Identity::person).
     pub person: String,
     /// Sessions of a lower generation have ended.
     pub current: u64,

@@ -1,11 +1,12 @@
 //! What a rule can look at, and the questions that several rules share.
 
+use strongroom_values::ids::{DeviceId, Timestamp};
+
 use super::imports;
 use crate::access::computer::facts::{ComputerFacts, KeyFacts, PersonFacts};
 use crate::access::records::assignments::{AssignedBy, Assignment};
 use crate::access::records::drives::is_data_drive;
 use crate::access::records::usage::Installation;
-use crate::values::ids::{DeviceId, Timestamp};
 
 /// One assignment of a person, and the key that they ask for.
 #[derive(Clone, Copy)]

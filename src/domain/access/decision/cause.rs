@@ -3,10 +3,11 @@
 //! A [`Cause`] is never stored. The audit chain has the coarser [`Reason`] that it maps to, and the service finds the cause again when it
 //! explains a refusal. So causes can be added or split without a new feature level.
 
+use strongroom_values::ids::Timestamp;
+
 use self::Problem::{ConflictingKey, NoConfirmedUser, UnverifiedDevice};
 use crate::access::records::assignments::EndCause;
 use crate::access::records::reason::Reason;
-use crate::values::ids::Timestamp;
 
 /// The three kinds of problem that an officer resolves. Any other refusal is intended, such as that of a leaver or of a wiped disk's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

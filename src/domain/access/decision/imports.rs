@@ -4,15 +4,16 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use strongroom_values::ids::{Role, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+
 use super::case::{Case, Tenure};
 use crate::access::computer::Computer;
 use crate::access::computer::facts::{DatedKey, KeyFacts};
 use crate::access::computer::listings::{Listings, applicable_facts};
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::imports::{dated_users, in_effect};
-use crate::keys::KeyState;
 use crate::legacy;
-use crate::values::ids::{Role, Timestamp, VolumeId};
 
 /// Most uncertain facts about Entra's devices with which a user still gets a key. Each one doubles the work.
 const UNCERTAIN_MAX: usize = 6;

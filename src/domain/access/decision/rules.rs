@@ -5,12 +5,13 @@
 //!
 //! The audit chain stores the reason that the first objection maps to. So changing a rule or the order needs a new feature level.
 
+use strongroom_values::key_state::KeyState;
+
 use super::case::Case;
 use super::cause::Cause;
 use super::{imports, level_12, rare};
 use crate::access::records::assignments::AssignedBy;
 use crate::access::records::usage::Account;
-use crate::keys::KeyState;
 use crate::legacy;
 
 /// Returns the cause of a refusal, or `None` to let the next rule look.

@@ -11,17 +11,19 @@
 //! | `wave` | what the cluster's status shows about bulk reveals and limits |
 //! | `earlier` | who gets a key up to feature level 11 |
 
+mod as_text;
 mod earlier;
 pub mod tallies;
 pub mod wave;
 
-#[doc(inline)]
-pub use super::records::denial::{DENIALS_PER_HOUR_MAX, DenialCause};
-pub use crate::released::disclosure::{check_denials, decide};
-
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::{DAY_MS, HOUR_MS, Slots};
 
 use self::tallies::RevealTally;
+#[doc(inline)]
+pub use super::records::denial::{DENIALS_PER_HOUR_MAX, DenialCause};
 use crate::access::approvals::need::{is_lost, opened_by, requires_approval_under};
 use crate::access::approvals::reveal::Approval;
 use crate::access::approvals::{self, REVEALS_PER_DAY};
@@ -41,9 +43,6 @@ use crate::policy::document::{Policy, RevealLimits};
 use crate::policy::{self, Operation, allows, must_name_user};
 use crate::state::features::FeatureLevel;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
-use crate::values::refusal::Refusal;
-use crate::values::tally::{DAY_MS, HOUR_MS, Slots};
 
 /// How long a repeated request shows its key again without a new audit record, in milliseconds.
 pub const REPEAT_MAX_MS: u64 = 10 * 60 * 1_000;

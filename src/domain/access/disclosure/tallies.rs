@@ -1,9 +1,9 @@
 //! Counts of recent reveals and denials, which the rate limits are checked against.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::tally::Slots;
 
 use crate::state::rows::row;
-use crate::values::tally::Slots;
 
 /// Recent reveals to one person, or to everybody.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

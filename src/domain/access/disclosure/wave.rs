@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, MachineId, RequestId, Timestamp};
+use strongroom_values::tally::{DAY_MS, Slots};
 
 use super::tallies::RevealTally;
 use super::{RevealGrounds, check_limits};
@@ -15,8 +17,6 @@ use crate::policy;
 use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError, features};
-use crate::values::ids::{Identity, MachineId, RequestId, Timestamp};
-use crate::values::tally::{DAY_MS, Slots};
 
 /// Most grants that are remembered.
 pub(crate) const GRANTS_MAX: usize = 64;

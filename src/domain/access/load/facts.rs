@@ -1,5 +1,7 @@
 //! Reads the [facts](crate::access::computer::facts) that the decision needs, and asks it.
 
+use strongroom_values::ids::Timestamp;
+
 use crate::access::computer::Computer;
 use crate::access::computer::facts::{ComputerFacts, DatedKey, KeyFacts, PersonFacts};
 use crate::access::decision::cause::Cause;
@@ -18,7 +20,6 @@ use crate::keys::{self, KeyHistory, KeyRecord};
 use crate::machines::MachineRecord;
 use crate::state::features::feature_level;
 use crate::state::{Rows, StateError};
-use crate::values::ids::Timestamp;
 
 impl ComputerFacts {
     /// The facts about `machine` at the time `at`.

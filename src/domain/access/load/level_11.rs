@@ -3,6 +3,8 @@
 //!
 //! Those releases stored when a user was last seen, but not which source named the user. The source is inferred.
 
+use strongroom_values::ids::{Identity, Role, Timestamp};
+
 use crate::access::credentials::enrolment::devices_of;
 use crate::access::records::assignments::{AssignedBy, Assignment};
 use crate::access::records::drives::{SystemVolume, system_volume_of};
@@ -12,7 +14,6 @@ use crate::keys::rotation::keys_of;
 use crate::keys::sources::UNRECORDED;
 use crate::machines::{MachineRecord, lookup};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Identity, Role, Timestamp};
 
 /// The time that older releases gave to users who were imported from a table of computers.
 const NEVER_SEEN: Timestamp = Timestamp(0);

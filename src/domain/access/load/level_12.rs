@@ -5,6 +5,11 @@
 //! whose keys were withheld or that was not authoritative counts as a later installation. Nor does it take a key from
 //! its user: an imported user expires no sooner than at level 12.
 
+use strongroom_values::ids::{DeviceId, EnrolmentKeyId, KeyId, Timestamp, UserName};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::order::Order as _;
+use strongroom_values::tally::DAY_MS;
+
 use crate::access::computer::Computer;
 use crate::access::computer::level_12::SAME_REPORT_MS;
 use crate::access::computer::primary_user::{DAYS_OF_USE, SETTLED_DAYS};
@@ -14,16 +19,13 @@ use crate::access::records::imports::{FORGOTTEN, ImportStatement};
 use crate::access::records::usage::{Account, Installation, LockedKey, host_of};
 use crate::access::updates::agent::drives::is_locked;
 use crate::access::updates::agent::sign_ins::accounts_in;
+use crate::keys;
 use crate::keys::rotation::keys_of;
-use crate::keys::{self, KeyState};
 use crate::machines::lookup;
 use crate::machines::reported::VolumeReport;
-use crate::order::Order as _;
 use crate::state::features::FeatureLevelRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, EnrolmentKeyId, KeyId, Timestamp, UserName};
-use crate::values::tally::DAY_MS;
 
 impl Computer {
     pub(super) fn infer_usage<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {

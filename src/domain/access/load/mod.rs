@@ -9,6 +9,8 @@ mod facts;
 mod level_11;
 mod level_12;
 
+use strongroom_values::ids::{MachineId, Timestamp};
+
 use crate::access::computer::Computer;
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
@@ -18,7 +20,6 @@ use crate::machines::MachineRecord;
 use crate::policy::PreparedUserRules;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, Timestamp};
 
 impl MachineAccess {
     /// The row of `machine` at the time `at`. Assignments that have expired by then are marked as ended.

@@ -2,6 +2,8 @@
 //! with the same name apart. It alone never joins two names, because cloned virtual machines and cheap mainboards share
 //! serial numbers.
 
+use strongroom_values::ids::MachineId;
+
 use crate::access::computer::Computer;
 use crate::access::credentials::enrolment::devices_of;
 use crate::access::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, is_same_domain, resolve};
@@ -12,7 +14,6 @@ use crate::keys::rotation::first_keys_of;
 use crate::machines;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
 
 impl MachineLabel {
     /// This label, with the leading zeros that a spreadsheet has dropped from its serial number. Otherwise `12345`

@@ -1,12 +1,14 @@
 //! Whether a record may hold two computers, after a restore has lost a rename or an undo has refuted a guess.
 //! [`crate::access::records::renames`] explains how such a record comes to be *in doubt*.
 
+use strongroom_values::ids::MachineId;
+use strongroom_values::key_state::KeyState;
+
 use crate::access::computer::Computer;
 use crate::access::records::usage::Usage;
-use crate::keys::{KeyState, lookup};
+use crate::keys::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
 
 /// Whether `machine` waits for a lost rename to be repeated, or for an officer's review.
 pub(crate) fn is_in_doubt<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {

@@ -4,14 +4,15 @@
 //! second record under the new name. A device can report any name, so the records are never joined automatically: the search
 //! lists both, and an officer decides.
 
+use strongroom_values::ids::{KeyId, MachineId};
+use strongroom_values::typed::lower;
+
 use crate::access::credentials::enrolment::devices_of;
 use crate::access::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, resolve};
 use crate::access::records::lookup::access;
 use crate::keys::rotation::first_keys_of;
 use crate::machines::lookup::compliance;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{KeyId, MachineId};
-use crate::values::typed::lower;
 
 /// Most keys of the new record that are compared with the report.
 const COMPARED_KEYS_MAX: usize = 64;

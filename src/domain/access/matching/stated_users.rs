@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
+use strongroom_values::ids::{LOCAL_DOMAIN, UserName};
+
 use crate::access::people::Person;
 use crate::access::records::labels::MachineLabel;
 use crate::access::records::lookup;
 use crate::policy::PreparedUserRules;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{LOCAL_DOMAIN, UserName};
 
 /// Decides whether the users in a row count. It holds a part of the policy, so that a batch of rows reads that once.
 #[derive(Debug)]

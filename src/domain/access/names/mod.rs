@@ -26,33 +26,25 @@ mod targets;
 #[cfg(test)]
 mod tests;
 
-use data_encoding::{HEXLOWER, HEXUPPER};
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, MachineId, Role, name_parts, real_domain, short_domain};
+use strongroom_values::order::Order as _;
+use strongroom_values::typed::{is_same_in_lower_case, lower};
 
 use crate::access::records::labels::has;
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
 use crate::legacy;
 use crate::machines::{self, MachineRecord};
-use crate::order::Order as _;
 use crate::policy::{self, Domains, Operation, allows};
 use crate::state::features::{self, FeatureLevel};
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
-use crate::values::digest::Canonical;
-use crate::values::ids::{Identity, MachineId, Role};
-use crate::values::typed::{is_same_in_lower_case, lower};
 
 /// Most computers that a search for one name finds.
 pub const CALLED_MAX: usize = 64;
 /// The length to which Windows cuts a name where it needs a NetBIOS name.
 const NETBIOS_LETTERS: usize = 15;
-/// The hash label for names that are too long for an id.
-const LONG_NAME_HASH_LABEL: &str = "strongroom machine in domain v1";
-/// The prefix of the placeholder ids for unknown computers.
-const STAND_IN_PREFIX: &str = "NO-MACHINE-";
-/// Placeholders that computers report if they have no domain.
-const PLACEHOLDER_DOMAINS: [&str; 4] = ["local", "localdomain", "localhost", "workgroup"];
 
 /// Whether two ids have the same host name, and their domains are the same or at least one is missing.
 pub(crate) fn is_same_id(domains: &Domains, one: &MachineId, other: &MachineId) -> bool {
@@ -109,72 +101,27 @@ impl NamedMachine {
     }
 }
 
-impl MachineId {
-    /// The host name and the domain, which may be empty. The part after the first dot is a domain only if it ends in a
-    /// label of two or more letters, so an IP address or an inventory number is all host name.
-    pub fn parts(&self) -> (&str, &str) {
-        parts(self.as_str())
-    }
-
-    /// The placeholder id under which a key is stored if its computer is unknown. It has no users, and appears in no
-    /// report. `digest` distinguishes the key from others.
-    pub fn stand_in(digest: &[u8]) -> Self {
-        Self::try_from(format!("{STAND_IN_PREFIX}{:.16}", HEXUPPER.encode(digest)))
-            .expect("digits, by construction")
-    }
-
-    /// Whether this id is a placeholder for an unknown computer.
-    pub fn is_stand_in(&self) -> bool {
-        self.as_str()
-            .get(..STAND_IN_PREFIX.len())
-            .is_some_and(|start| start.eq_ignore_ascii_case(STAND_IN_PREFIX))
-            || *self == Self::none()
-    }
-
-    /// Whether both ids have the same host name, ignoring case and domain.
-    pub fn has_host_of(&self, other: &Self) -> bool {
-        is_same_in_lower_case(self.parts().0, other.parts().0)
-    }
-
+impl MachineName {
     /// The index row that finds the computer under other spellings of its id; `None` if it needs none.
-    pub fn name(&self) -> Option<MachineName> {
-        let (host, _) = self.parts();
-        (unindexed_id(host).as_ref() != Some(self)).then(|| self.index_row(host, false))
+    pub fn of(machine: &MachineId) -> Option<Self> {
+        let (host, _) = machine.parts();
+        (unindexed_id(host).as_ref() != Some(machine)).then(|| Self::new(machine, host, false))
     }
 
     /// The index row that finds the computer under the `name` that its device or an import uses. `None` if that is the
     /// host name in its id, or if nodes at `level` would not write such a row.
-    pub fn reported_name(&self, name: &str, level: FeatureLevel) -> Option<MachineName> {
+    pub fn reported(machine: &MachineId, name: &str, level: FeatureLevel) -> Option<Self> {
         let name =
-            if legacy::NO_NAMES_WITH_SPACES.holds_at(level) { name.parse() } else { Self::called(name) };
+            if legacy::NO_NAMES_WITH_SPACES.holds_at(level) { name.parse() } else { MachineId::called(name) };
         let name = name.ok()?;
-        let (host, id_host) = (name.parts().0, self.parts().0);
-        (!is_same_in_lower_case(host, id_host)).then(|| self.index_row(host, true))
+        let (host, id_host) = (name.parts().0, machine.parts().0);
+        (!is_same_in_lower_case(host, id_host)).then(|| Self::new(machine, host, true))
     }
 
-    fn index_row(&self, host: &str, is_told: bool) -> MachineName {
-        MachineName { host: lower(host), is_told, machine: self.clone() }
+    fn new(machine: &MachineId, host: &str, is_told: bool) -> Self {
+        Self { host: lower(host), is_told, machine: machine.clone() }
     }
 
-    /// The id for a computer with this name in `domain`, for use when a computer in another domain already has the
-    /// plain name as its id.
-    pub(crate) fn in_domain(&self, domain: &str) -> Self {
-        let short = short_domain(domain);
-        // `CORP1` after a name is not recognised as a domain, but `CORP1.domain` is.
-        let domains = [domain.to_owned(), short.clone(), format!("{short}.domain")];
-        let ids = domains.iter().filter_map(|domain| Self::try_from(format!("{self}.{domain}")).ok());
-        ids.into_iter().find(|id| id.parts().0 == self.as_str()).unwrap_or_else(|| {
-            // The name and the domain together are too long for an id.
-            let digest = Canonical::new(LONG_NAME_HASH_LABEL)
-                .text(&lower(self.as_str()))
-                .text(&lower(domain))
-                .sha256();
-            Self::try_from(HEXLOWER.encode(&digest[..16])).expect("digits, by construction")
-        })
-    }
-}
-
-impl MachineName {
     /// The common prefix of the row keys of all computers with this host name.
     pub fn prefix(host: &str, is_told: bool) -> Vec<u8> {
         let mut key = lower(host).into_bytes();
@@ -183,22 +130,10 @@ impl MachineName {
     }
 }
 
-fn parts(name: &str) -> (&str, &str) {
-    if !name.bytes().any(|byte| matches!(byte, b'.' | b'$')) {
-        return (name, "");
-    }
-    // A fully qualified name may end in a dot, and a computer's account name ends in a dollar sign.
-    let whole = Some(name.trim_end_matches(['.', '$'])).filter(|whole| !whole.is_empty()).unwrap_or(name);
-    let Some((host, domain)) = whole.split_once('.') else { return (whole, "") };
-    let last = domain.rsplit('.').next().unwrap_or_default();
-    let is_domain = last.len() > 1 && last.bytes().all(|letter| letter.is_ascii_alphabetic());
-    if host.is_empty() || !is_domain { (whole, "") } else { (host, real_domain(domain)) }
-}
-
 /// The domain of the computers that the caller `by` names. `stated` is the domain that the request gives separately
 /// from the name. It is ignored for an agent, whose domain comes only from its certificate.
 pub fn domain_by<'a>(by: &'a Identity, stated: &'a str) -> &'a str {
-    if by.role == Role::Agent { parts(&by.name).1 } else { stated }
+    if by.role == Role::Agent { name_parts(&by.name).1 } else { stated }
 }
 
 /// The computer that `name` means. `domain` is empty unless it is given separately from the name.
@@ -415,16 +350,11 @@ pub fn reported_names<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineNa
     let level = features::feature_level(rows)?;
     let reported = machines::lookup::compliance(rows, id)?.map(|record| record.report.name);
     let imported = machines::lookup::inventory(rows, id)?.map(|record| record.description.name);
-    Ok(reported.into_iter().chain(imported).filter_map(|name| id.reported_name(&name, level)).collect())
-}
-
-/// The domain, or an empty text if it is a placeholder such as `WORKGROUP`.
-pub fn real_domain(domain: &str) -> &str {
-    if PLACEHOLDER_DOMAINS.iter().any(|placeholder| is_same_in_lower_case(placeholder, domain)) {
-        ""
-    } else {
-        domain
-    }
+    Ok(reported
+        .into_iter()
+        .chain(imported)
+        .filter_map(|name| MachineName::reported(id, &name, level))
+        .collect())
 }
 
 /// Whether both names mean the same domain. A short name, such as `CORP`, matches the first label of a long one, and
@@ -434,12 +364,6 @@ pub fn is_same_domain(stated: &Domains, one: &str, other: &str) -> bool {
     is_same_in_lower_case(one, other)
         || (is_short && lower(&short_domain(one)) == lower(&short_domain(other)))
         || stated.are_one(one, other)
-}
-
-/// The first label of a domain, with every character but ASCII letters and digits replaced, so that it fits in an id.
-fn short_domain(domain: &str) -> String {
-    let first = domain.chars().take_while(|letter| *letter != '.');
-    first.map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '-' }).collect()
 }
 
 row!(MachineName, MachineName, |row| {

@@ -1,14 +1,14 @@
 //! Reads the names and OUs of a computer that policy patterns are compared with, leaving out whatever a device could
 //! influence. `access::approvals::targets` adds the reported names and the users.
 
-use super::real_domain;
+use strongroom_values::ids::{MachineId, real_domain};
+
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
 use crate::machines;
 use crate::machines::inventory::InventoryRecord;
 use crate::policy::patterns::{PatternTargets, folded, forms, units};
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
 
 impl PatternTargets {
     /// The targets that no report of a device can change: the id, the domain and name in the inventory, and the OU.

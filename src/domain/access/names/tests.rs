@@ -1,11 +1,13 @@
+use strongroom_values::ids::Timestamp;
+use strongroom_values::inventory::Description;
+
 use super::*;
-use crate::machines::inventory::{Description, InventoryRecord};
+use crate::machines::inventory::InventoryRecord;
 use crate::policy::PolicyRecord;
 use crate::state::State as _;
 use crate::state::features::FeatureLevelRecord;
 use crate::state::memory::Memory;
 use crate::testing::identity;
-use crate::values::ids::Timestamp;
 
 fn id(text: &str) -> MachineId {
     text.parse().unwrap()
@@ -17,7 +19,7 @@ fn known(machines: &[(&str, &str)]) -> Memory {
     for (machine, domain) in machines {
         let machine = id(machine);
         state.put(&MachineRecord::first_heard_of(machine.clone(), Timestamp(1)));
-        machine.name().iter().for_each(|row| state.put(row));
+        MachineName::of(&machine).iter().for_each(|row| state.put(row));
         let description = Description { domain: (*domain).to_owned(), ..Description::default() };
         state.put(&InventoryRecord { machine, description });
     }
@@ -118,7 +120,8 @@ fn a_search_finds_a_machine_by_its_reported_name_and_by_its_netbios_name() {
         ("DESK", "north.example"),
         ("DESK.south.example", ""),
     ]);
-    let told = id("5CG1234XYZ").reported_name("Anna-PC.corp.example", FeatureLevel::MACHINES).unwrap();
+    let told =
+        MachineName::reported(&id("5CG1234XYZ"), "Anna-PC.corp.example", FeatureLevel::MACHINES).unwrap();
     state.put(&told);
     let finds = |name: &str| -> Vec<String> {
         find_by_name(&state, &id(name)).unwrap().into_iter().map(String::from).collect()
@@ -132,9 +135,9 @@ fn a_search_finds_a_machine_by_its_reported_name_and_by_its_netbios_name() {
     // But no key is stored by such a name.
     assert_eq!(resolve(&state, &id("ANNA-PC"), "").unwrap(), NamedMachine::New(id("ANNA-PC")));
     let level = FeatureLevel::SPOKEN_NAMES;
-    assert_eq!(id("PC-1").reported_name("pc-1", level), None);
-    assert_eq!(id("PC-1").reported_name("no/name", level), None);
-    let spoken = |level| id("C02MADEUP001").reported_name("Anna\u{2019}s MacBook Pro", level);
+    assert_eq!(MachineName::reported(&id("PC-1"), "pc-1", level), None);
+    assert_eq!(MachineName::reported(&id("PC-1"), "no/name", level), None);
+    let spoken = |level| MachineName::reported(&id("C02MADEUP001"), "Anna\u{2019}s MacBook Pro", level);
     assert_eq!(spoken(level).unwrap().host, "anna's-macbook-pro");
     assert_eq!(spoken(FeatureLevel::MACHINES), None);
 }

@@ -7,6 +7,9 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{MachineId, Timestamp, UserName, person_of};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::DAY_MS;
 
 use super::leavers::{Disabled, is_built_in, is_default_admin};
 use super::{NameSource, Person, STATED_NAMES_MAX, UserNames};
@@ -15,9 +18,6 @@ use crate::machines::UserMachine;
 use crate::policy;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, Timestamp, UserName, person_of};
-use crate::values::refusal::Refusal;
-use crate::values::tally::DAY_MS;
 
 /// Most accounts in the mark of one person. A further account is recorded only once one of these is enabled.
 pub(crate) const ENDED_ACCOUNTS_MAX: usize = 8;

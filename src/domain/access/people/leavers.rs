@@ -5,6 +5,8 @@
 //! account restores everything. [`accounts`](crate::access::people::accounts) decides when a mark is set and cleared.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
+use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
 use super::Person;
@@ -15,8 +17,6 @@ use crate::access::credentials::setup::profiles_of_setup;
 use crate::access::credentials::source::Subject;
 use crate::state::growth::AddedRow;
 use crate::state::{Row as _, Rows, State, StateError, Table};
-use crate::values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
-use crate::values::refusal::Refusal;
 
 /// The name of the profile that `setup` creates if it does not know who is running it.
 pub const UNNAMED_ADMINISTRATOR: &str = "admin";

@@ -18,6 +18,10 @@ pub mod leavers;
 pub(crate) mod renames;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Invalid, PersonId, RequestId, Timestamp, UserName};
+use strongroom_values::named;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::typed::lower;
 
 use self::accounts::ImportedAccount;
 use self::leavers::Disabled;
@@ -27,10 +31,6 @@ use crate::legacy;
 use crate::policy::Domains;
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, PersonId, RequestId, Timestamp, UserName};
-use crate::values::named::named;
-use crate::values::refusal::Refusal;
-use crate::values::typed::lower;
 
 /// Most names of a person. Former ones are dropped first.
 pub const PERSON_NAMES_MAX: usize = 16;

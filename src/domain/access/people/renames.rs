@@ -3,12 +3,13 @@
 //! A renamed user keeps her former name, because computers from older imports know her only by that name. When a new
 //! employee gets the name, her assignments move to her current name, so that he inherits none of them.
 
+use strongroom_values::ids::{Timestamp, UserName};
+
 use super::accounts::ImportedAccount;
 use super::{NameSource, Person, is_in_domain_of};
 use crate::access::records::lookup;
 use crate::machines::UserMachine;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Timestamp, UserName};
 
 /// Most computers of a new name that are searched for the old name.
 const COMPARED_MACHINES_MAX: usize = 16;

@@ -4,10 +4,10 @@
 //! of a stale directory would restore every expired user, and the next report would undo an officer's removal.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
+use strongroom_values::named;
 
 use crate::machines::USERS_PER_MACHINE_MAX;
-use crate::values::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
-use crate::values::named::named;
 
 /// Most assignments of a computer up to feature level 12, including the ended ones.
 pub const ASSIGNMENTS_MAX: usize = USERS_PER_MACHINE_MAX;

@@ -1,11 +1,11 @@
 //! The stored switch for two-person control. `access::approvals` explains what the switch does.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, Timestamp};
 
 use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Identity, Timestamp};
 
 /// The switch for two-person control. It is stored apart from the policy, because a script written for an older release
 /// replaces the whole policy, and would drop the switch.

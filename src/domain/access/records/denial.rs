@@ -3,11 +3,11 @@
 //! The texts are hashed into the audit chain. Only a new feature level may change one.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{RequestId, Role, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::secrets::SecretKind;
 
 use super::reason::Reason;
-use crate::values::ids::{RequestId, Role, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::secrets::SecretKind;
 
 /// Most audited denials of one person within an hour. Further requests are refused without being evaluated, so that
 /// nobody can guess who uses a computer by trying names, or fill the audit trail and the stored requests.

@@ -2,10 +2,10 @@
 //! and it *proves* a key by sending the key's secret. `access::computer::devices` explains the rules.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{DeviceId, Identity, KeyId, Role, Timestamp};
+use strongroom_values::named;
 
 use crate::keys::KEYS_PER_MACHINE_MAX;
-use crate::values::ids::{DeviceId, Identity, KeyId, Role, Timestamp};
-use crate::values::named::named;
 
 /// Most devices of a computer. A device that is dropped from the list can prove its keys again.
 pub const DEVICES_MAX: usize = 16;

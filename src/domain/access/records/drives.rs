@@ -2,11 +2,12 @@
 //! `access::updates::agent::system_volume` explains how a new disk is detected.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::words::VolumeKind;
 
-use crate::keys::{KeyRecord, KeyState};
-use crate::machines::reported::words::VolumeKind;
+use crate::keys::KeyRecord;
 use crate::machines::reported::{MachineReport, VolumeReport};
-use crate::values::ids::{KeyId, Timestamp, VolumeId};
 
 /// Whether the volume's name, such as `D:`, shows that it is not a system drive.
 pub fn is_data_drive(volume: &VolumeId) -> bool {

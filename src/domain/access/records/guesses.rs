@@ -10,14 +10,14 @@
 //! The doubt ends like that of a lost rename, or when another import supports the same guess.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp};
+use strongroom_values::order::Order as _;
 
 use super::labels::MachineLabel;
 use super::machine_access::FORMER_IDS_MAX;
 use super::renames::{LostRename, Renames};
 use super::witnesses::SupportingImports;
 use crate::keys::KeyRecord;
-use crate::order::Order as _;
-use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 
 /// Most guesses that one record keeps.
 const GUESSES_MAX: usize = 8 * FORMER_IDS_MAX;

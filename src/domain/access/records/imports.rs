@@ -2,10 +2,10 @@
 //! remaining imports, as `access::updates::import::statements` explains.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{RequestId, Timestamp, UserName};
 
 use super::assignments::AssignedBy;
 use super::machine_access::MachineAccess;
-use crate::values::ids::{RequestId, Timestamp, UserName};
 
 /// The import id of a statement about an erased person. Such a statement names nobody, and only keeps a time at which
 /// that person had the computer.

@@ -2,6 +2,7 @@
 //! belongs to. `access::approvals::need` explains how a key keeps requiring approval after a move.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{KeyId, MachineId, Role, Timestamp};
 use uuid::Uuid;
 
 use super::listings::{DEVICES_OF_KEY_MAX, Stated};
@@ -9,7 +10,6 @@ use super::usage::WaitingTime;
 use crate::keys::KeyRecord;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError, Table};
-use crate::values::ids::{KeyId, MachineId, Role, Timestamp};
 
 /// Most approval patterns that stay with one key, computer or name. One is enough to require approval, so further ones
 /// are dropped.

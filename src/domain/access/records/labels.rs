@@ -2,14 +2,13 @@
 //! `access::updates::labels` stores them.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::limits::{TEXT_MAX_BYTES, UNIT_MAX_BYTES, check_text};
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::typed::is_same_in_lower_case;
+use strongroom_values::words::TpmState;
 
 use super::machine_access::MachineAccess;
-use crate::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
-use crate::machines::reported::words::TpmState;
-use crate::policy::patterns;
-use crate::values::ids::{Invalid, MachineId};
-use crate::values::secrets::check_is_none;
-use crate::values::typed::is_same_in_lower_case;
 
 /// Most names that are stored for a computer. A name that the policy matches is the last to be dropped.
 pub const NAMES_MAX: usize = 32;
@@ -63,7 +62,7 @@ impl MachineLabel {
     /// # Errors
     /// [`Invalid`] naming the field.
     pub fn check(&self) -> Result<(), Invalid> {
-        check_text("unit", &self.unit, patterns::UNIT_MAX_BYTES)?;
+        check_text("unit", &self.unit, UNIT_MAX_BYTES)?;
         check_text("domain", &self.domain, TEXT_MAX_BYTES).and(check_text("name", &self.name, TEXT_MAX_BYTES))
     }
 }
@@ -79,11 +78,11 @@ impl MachineAccess {
 /// stored.
 pub fn usable_unit(path: &str) -> &str {
     let mut unit = path.trim().trim_matches('/');
-    if unit.len() > patterns::UNIT_MAX_BYTES {
-        let last_slash = unit.as_bytes()[..=patterns::UNIT_MAX_BYTES].iter().rposition(|byte| *byte == b'/');
+    if unit.len() > UNIT_MAX_BYTES {
+        let last_slash = unit.as_bytes()[..=UNIT_MAX_BYTES].iter().rposition(|byte| *byte == b'/');
         unit = &unit[..last_slash.unwrap_or(0)];
     }
-    while check_text("unit", unit, patterns::UNIT_MAX_BYTES).and(check_is_none("unit", unit)).is_err() {
+    while check_text("unit", unit, UNIT_MAX_BYTES).and(check_is_none("unit", unit)).is_err() {
         unit = unit.rsplit_once('/').map_or("", |(parent, _)| parent);
     }
     unit

@@ -1,15 +1,14 @@
 //! The end of a computer's life: it is retired, lost, or both, and finally purged.
 
 use serde::{Deserialize, Serialize};
-
-use crate::values::ids::{Identity, Timestamp};
-use crate::values::named::named;
-use crate::values::tally::DAY_MS;
+use strongroom_values::ids::{Identity, Timestamp};
+use strongroom_values::named;
+use strongroom_values::tally::DAY_MS;
 
 /// Most retirements that are remembered for a computer, for reports about past dates.
 const RETIREMENTS_MAX: usize = 8;
 /// How long a request to purge waits for a second officer's approval.
-pub const PURGE_REQUEST_DAYS: u64 = crate::values::tally::REQUEST_DAYS;
+pub const PURGE_REQUEST_DAYS: u64 = strongroom_values::tally::REQUEST_DAYS;
 
 /// Whether a computer is retired or lost, and whether a purge was requested.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,10 +19,10 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName};
 use uuid::Uuid;
 
 use crate::keys::sources::CLAIMS_MAX;
-use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName};
 
 /// Most listings that a computer remembers.
 pub(crate) const LISTINGS_MAX: usize = 32;

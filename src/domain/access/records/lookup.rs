@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use strongroom_values::ids::{MachineId, Timestamp};
+
 use super::machine_access::MachineAccess;
 use crate::keys::{KeyRecord, lookup};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, Timestamp};
 
 /// When a key was created, if an import gave a date; otherwise when it was escrowed.
 pub(crate) fn made_at<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Timestamp, StateError> {

@@ -2,10 +2,10 @@
 //! `access::updates::salvage::lost_users` explains which rules need them.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{DeviceId, Timestamp, UserName};
 
 use super::releases::NameDigest;
 use super::usage::Usage;
-use crate::values::ids::{DeviceId, Timestamp, UserName};
 
 /// Most lost users of a computer. Further ones are dropped, so that one salvage source cannot push out those of
 /// another.

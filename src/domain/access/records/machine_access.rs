@@ -2,18 +2,21 @@
 //! later are in [`Usage`](super::usage::Usage).
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{DeviceId, KeyId, MachineId, Timestamp};
+use strongroom_values::words::TpmState;
 
 use super::assignments::Assignment;
 use super::devices::KnownDevice;
 use super::drives::{ClosedKey, SystemVolume};
 use super::imports::ImportStatement;
 use super::life::MachineLife;
-use crate::machines::reported::words::TpmState;
 use crate::state::rows::row;
-use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp};
 
 /// Most former ids that are remembered for a computer; the oldest is forgotten first.
 pub(crate) const FORMER_IDS_MAX: usize = 8;
+/// Most source ids that one computer keeps among its former ids. Entra creates a new one for each installation, and
+/// those must not push out the other former ids.
+pub(crate) const SOURCE_IDS_MAX: usize = FORMER_IDS_MAX / 2;
 
 /// The users, devices and names of a computer. A computer without any has no row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,7 +13,6 @@
 //! | [`labels`] | the name, serial number and OU that a device or an import gives for a computer |
 //! | [`life`] | retirement, loss and purge |
 //! | [`imports`] | what each import said about a computer's users |
-//! | [`source_ids`], [`listings`] | a computer's ids in other systems, and Entra devices with the same name |
 //! | [`guesses`] | conclusions from imports that two names mean one computer |
 //! | [`witnesses`], [`undos`] | the imports that support a fact, and whether they were undone |
 //! | [`renames`], [`lost_users`] | the renames and users that a restore has lost |
@@ -40,7 +39,6 @@ pub mod machine_access;
 pub mod reason;
 pub mod releases;
 pub mod renames;
-pub mod source_ids;
 pub mod undos;
 pub mod usage;
 pub mod witnesses;

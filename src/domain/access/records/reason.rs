@@ -5,9 +5,9 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::Timestamp;
 
 use super::assignments::EndCause;
-use crate::values::ids::Timestamp;
 
 /// The result of the decision whether a person gets a key. It is displayed as the rest of a sentence that begins with
 /// the person: "gets the key, because ...".

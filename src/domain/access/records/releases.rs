@@ -4,6 +4,7 @@
 //! `access::updates::officer::releases` then applies the release to that computer.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Timestamp, UserName};
 
 use super::assignments::Assignment;
 use crate::state::decision::Decision;
@@ -11,7 +12,6 @@ use crate::state::features::FeatureLevelRecord;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{Timestamp, UserName};
 
 // The kinds of `Decision` row about a name.
 const RELEASED: u64 = 12;

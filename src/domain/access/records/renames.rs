@@ -14,13 +14,13 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{KeyId, MachineId, Timestamp};
+use strongroom_values::order::Order as _;
+use strongroom_values::refusal::Refusal;
 
 use super::guesses::Guess;
 use super::machine_access::FORMER_IDS_MAX;
 use crate::keys::KEYS_PER_MACHINE_MAX;
-use crate::order::Order as _;
-use crate::values::ids::{KeyId, MachineId, Timestamp};
-use crate::values::refusal::Refusal;
 
 /// Most lost renames that one record keeps. With that many, only a review ends the doubt.
 pub(crate) const LOST_RENAMES_MAX: usize = 2 * FORMER_IDS_MAX;

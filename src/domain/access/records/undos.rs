@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{MachineId, RequestId, Timestamp};
+
 use super::usage::Usage;
 use super::witnesses::SupportingImports;
 use crate::keys::sources::{ImportLog, KeySources};
 use crate::state::decision::Decision;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp};
 
 impl SupportingImports {
     /// Whether at least one supporting import is left, and each of them has a lost undo.

@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
+use strongroom_values::typed::lower;
 
 use super::assignments::EndCause;
 use super::imports::Repetitions;
@@ -12,8 +14,6 @@ use super::lost_users::LostUser;
 use super::renames::Renames;
 use crate::state::Table;
 use crate::state::growth::AddedRow;
-use crate::values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
-use crate::values::typed::lower;
 
 /// Most people of one device. The person with the oldest last sign-in is forgotten first, but never the primary user.
 pub const PEOPLE_MAX: usize = 256;

@@ -1,10 +1,10 @@
 //! The imports that support a fact, such as a computer's source id. Undoing all of them takes the fact back.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{MachineId, RequestId};
 
 use super::usage::Usage;
 use crate::keys::sources::CLAIMS_MAX;
-use crate::values::ids::{MachineId, RequestId};
 
 /// The imports that support a fact. `None` means that the fact is permanent, and an empty list that all its imports are
 /// undone.

@@ -1,12 +1,13 @@
 //! Ends a computer's assignments, and limits how many assignments and accounts the computer stores.
 
+use strongroom_values::ids::{DeviceId, Timestamp, UserName};
+use strongroom_values::order::Order as _;
+use strongroom_values::tally::DAY_MS;
+
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::{Installation, PEOPLE_MAX};
-use crate::order::Order as _;
-use crate::values::ids::{DeviceId, Timestamp, UserName};
-use crate::values::tally::DAY_MS;
 
 /// Most accounts on all devices of a computer: enough for a shared PC and its next installation.
 const ACCOUNTS_MAX: usize = 2 * PEOPLE_MAX;

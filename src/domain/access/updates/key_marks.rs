@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp};
+
 use crate::access::computer::Computer;
 use crate::access::records::devices::{WITHHELD_MAX, remember_key};
 use crate::access::records::drives::ClosedKey;
@@ -10,7 +12,6 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Usage;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
 
 /// Most archived keys that are read for a computer's first report, or for a change of owner in an import.
 pub(super) const ARCHIVED_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;

@@ -3,14 +3,15 @@
 //! A serial number distinguishes two computers with the same name. It is never enough to merge two names, because
 //! cloned virtual machines and cheap mainboards share serial numbers.
 
+use strongroom_values::ids::{DeviceId, MachineId};
+use strongroom_values::typed::is_same_in_lower_case;
+use strongroom_values::words::TpmState;
+
 use crate::access::computer::Computer;
 use crate::access::records::labels::{MachineLabel, NAMES_MAX, has, is_same};
 use crate::access::records::machine_access::MachineAccess;
-use crate::machines::reported::words::TpmState;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
-use crate::values::ids::{DeviceId, MachineId};
-use crate::values::typed::is_same_in_lower_case;
 
 impl Computer {
     /// Whether a `label` from `device` would change anything.

@@ -1,6 +1,8 @@
 //! The updates of feature level 12, where access depends only on a computer's name: the user who was seen last never
 //! expires, the users of a trusted device get all keys, and a new device or serial number ends every assignment.
 
+use strongroom_values::ids::{DeviceId, Identity, KeyId, Timestamp, UserName};
+
 use super::agent::sign_ins::{Call, ReportedSignIn};
 use crate::access::computer::level_12::SAME_REPORT_MS;
 use crate::access::records::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
@@ -11,7 +13,6 @@ use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
 use crate::machines::reported::record::in_order;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, Identity, KeyId, Timestamp, UserName};
 
 /// Most assignments from devices that chose their own names, so that such a device cannot push out the others.
 const SELF_NAMED_MAX: usize = ASSIGNMENTS_MAX / 2;

@@ -1,5 +1,8 @@
 //! The life cycle of a reveal that requires approval: it is requested, decided, and then used once or left to expire.
 
+use strongroom_values::ids::Timestamp;
+use strongroom_values::refusal::Refusal;
+
 use super::denials;
 use crate::access::approvals::request::Request;
 use crate::access::approvals::reveal::{
@@ -19,8 +22,6 @@ use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::number_key;
 use crate::state::{Row as _, State, StateError};
-use crate::values::ids::Timestamp;
-use crate::values::refusal::Refusal;
 
 /// Stores a request for approval, unless too many are pending. The request replaces the same person's earlier request
 /// for the same key with another reason or user. It counts towards the limit of denials, because it reveals no key.

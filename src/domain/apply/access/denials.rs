@@ -5,6 +5,10 @@
 //! retries. Only their count is audited, at the first one, the tenth, the hundredth and so on. So the audit trail shows
 //! roughly how many there were, even if the person then stops.
 
+use strongroom_values::ids::person_of;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::HOUR_MS;
+
 use crate::access::approvals::second;
 use crate::access::disclosure::tallies::DenialTally;
 use crate::access::disclosure::{DENIALS_PER_HOUR_MAX, limit_denials};
@@ -13,13 +17,10 @@ use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::latest::AddedEvent;
 use crate::legacy;
-use crate::policy::Operation;
+use crate::policy::{Operation, is_second};
 use crate::reports::lookup;
 use crate::state::growth::Grown;
 use crate::state::{Row as _, State, StateError};
-use crate::values::ids::person_of;
-use crate::values::refusal::Refusal;
-use crate::values::tally::HOUR_MS;
 
 /// Refuses the request if its caller was denied too often within the last hour.
 pub(crate) fn check_not_blocked<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
@@ -36,7 +37,7 @@ pub(crate) fn lift<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> R
         return Ok(reply);
     }
     let name = person_of(&name.trim().replace('\\', "/"));
-    if !context.by().is_second_to(&name) {
+    if !is_second(context.by(), &name) {
         return Err(Refusal::Denied("nobody lifts their own block".to_owned()).into());
     }
     second::check_credential(context.state, &context.command.source)??;

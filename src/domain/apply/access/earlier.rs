@@ -1,6 +1,8 @@
 //! How a report changes a computer's record at feature level 12. At that level a computer has one report and one system
 //! volume, whichever device sends them.
 
+use strongroom_values::ids::Timestamp;
+
 use super::AccessEdit;
 use crate::access::MachineAccess;
 use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
@@ -9,7 +11,6 @@ use crate::machines::MachineRecord;
 use crate::machines::reported::MachineReport;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::Timestamp;
 
 pub(super) fn reported<S: State>(
     edit: &mut AccessEdit,

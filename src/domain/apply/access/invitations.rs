@@ -1,9 +1,16 @@
 //! Creates, redeems and revokes invitations, and the profiles (CLI credentials) and node keys that result from them.
 //! [`invitations`](crate::access::credentials::invitations) explains the reasons for the rules.
 
+use strongroom_values::certificates::PublicKeyHash;
+use strongroom_values::ids::{
+    DeviceId, Identity, Invalid, NodeId, RequestId, Role, Timestamp, UserName, person_of,
+};
+use strongroom_values::order::Order as _;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::HOUR_MS;
+
 use crate::access::approvals::request::RequestedAction;
 use crate::access::approvals::{self};
-use crate::access::credentials::enrolment::PublicKeyHash;
 use crate::access::credentials::invitations::{
     INVITATION_HOURS_MAX, INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, JOINING_MAX_MS,
     Joining, KnownAuthority, NODES_PER_INVITATION_MAX, NodeKeyRecord, PROFILE_ROLES, PROFILES_MAX,
@@ -20,16 +27,10 @@ use crate::audit::AuditEvent;
 use crate::cluster::{ClusterRecord, NODES_MAX};
 use crate::command::Reply;
 use crate::legacy;
-use crate::order::Order as _;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{Row as _, State};
-use crate::values::ids::{
-    DeviceId, Identity, Invalid, NodeId, RequestId, Role, Timestamp, UserName, person_of,
-};
-use crate::values::refusal::Refusal;
-use crate::values::tally::HOUR_MS;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -1,6 +1,8 @@
 //! Handles imported accounts of people who join the company. A joiner may take the former name of a [renamed
 //! user](crate::access::people::renames), and a rehire ends the [release](crate::access::records::releases) of their names.
 
+use strongroom_values::ids::{Timestamp, UserName};
+
 use super::{edit_id, invitations, people};
 use crate::access::people::accounts::ImportedAccount;
 use crate::access::people::leavers::{Disabled, FormerHolder};
@@ -11,7 +13,6 @@ use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX};
 use crate::machines::UserMachine;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{Timestamp, UserName};
 
 /// If a new `account` has names that are former names of other people, takes the names from those people and adds the
 /// people to `changed`. Returns false if the change is waiting for approval.

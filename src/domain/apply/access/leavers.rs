@@ -4,9 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{Role, UserName, person_of};
+use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
+use strongroom_values::refusal::Refusal;
+
 use super::invitations::{end_access, end_self_service, is_token_of};
-use super::joiners;
-use super::people::{self, PEOPLE_PER_ENTRY_MAX};
+use super::{joiners, people};
 use crate::access::approvals::request::UserChange;
 use crate::access::approvals::{self, LINK_WAITS};
 use crate::access::people::Person;
@@ -23,8 +26,6 @@ use crate::policy::Operation;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, State, StateError};
-use crate::values::ids::{Role, UserName, person_of};
-use crate::values::refusal::Refusal;
 
 /// Links the names of each account to one person, and sets or clears that person's mark. Repeating the command changes
 /// nothing. An empty list of accounts records the completion of a [`DirectoryRun`].

@@ -1,5 +1,8 @@
 //! An officer's changes to the users and devices of a computer. Each change is audited, unless it has no effect.
 
+use strongroom_values::ids::{DeviceId, MachineId, UserName};
+use strongroom_values::refusal::Refusal;
+
 use super::{AccessEdit, edit, enrolment};
 use crate::access::MachineAccess;
 use crate::access::changes::MachineChange;
@@ -23,8 +26,6 @@ use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::{DeviceId, MachineId, UserName};
-use crate::values::refusal::Refusal;
 
 /// Most users that officers can assign to one computer. This leaves room for assignments from devices and imports.
 const OFFICER_ASSIGNMENTS_MAX: usize = ASSIGNMENTS_MAX / 2;

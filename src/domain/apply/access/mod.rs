@@ -21,6 +21,9 @@ pub(super) mod upgrade;
 
 use std::collections::BTreeMap;
 
+use strongroom_values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
+use strongroom_values::sealed::Fingerprint;
+
 use super::ApplyContext;
 use super::compliance::others;
 use super::control::import_limit::is_importer;
@@ -47,8 +50,6 @@ use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Row, Rows, State, StateError};
-use crate::values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
-use crate::values::sealed::Fingerprint;
 
 /// Most keys of one computer that are marked as shared with another computer. The oldest mark is dropped first. The
 /// limit exists because every change to the computer reads these keys.
@@ -266,8 +267,8 @@ impl AccessEdit {
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
             let in_use = reported_names(context.state, &id)?;
             for name in access.bound_names(&*crate::policy::in_force(context.state)?) {
-                let row =
-                    id.reported_name(&name, FeatureLevel::VERSION_0_2).filter(|row| !in_use.contains(row));
+                let row = MachineName::reported(&id, &name, FeatureLevel::VERSION_0_2)
+                    .filter(|row| !in_use.contains(row));
                 row.iter().for_each(|row| context.state.delete::<MachineName>(&row.key()));
             }
         }

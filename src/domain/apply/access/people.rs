@@ -1,6 +1,10 @@
 //! Binds sign-in accounts to user names, imports the names of people, and releases a name for its next holder. The
 //! rules are in [`people`](crate::access::people).
 
+use strongroom_values::ids::{Invalid, Timestamp, UserName};
+use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
+use strongroom_values::refusal::Refusal;
+
 use super::{denials, edit};
 use crate::access::approvals::LINK_WAITS;
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
@@ -20,11 +24,7 @@ use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::{Invalid, Timestamp, UserName};
-use crate::values::refusal::Refusal;
 
-/// Most people in one command.
-pub const PEOPLE_PER_ENTRY_MAX: usize = 128;
 /// Most computers from which one command unassigns a released name. A technician may be a user of thousands.
 const UNASSIGNED_PER_ENTRY_MAX: usize = 256;
 

@@ -2,6 +2,9 @@
 //!
 //! Setting the policy that is already in force changes nothing and is not audited.
 
+use strongroom_values::ids::Timestamp;
+use strongroom_values::refusal::Refusal;
+
 use crate::access::approvals::request::RequestedAction;
 use crate::apply::audit::audit_expiry;
 use crate::apply::control::consent;
@@ -16,8 +19,6 @@ use crate::reports::lookup;
 use crate::state::State;
 use crate::state::features::ReviewRecord;
 use crate::state::rows::ONLY_ROW;
-use crate::values::ids::Timestamp;
-use crate::values::refusal::Refusal;
 
 /// Replaces the reveal policy.
 pub(crate) fn apply<S: State>(

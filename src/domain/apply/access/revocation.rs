@@ -1,17 +1,18 @@
 //! Stores [revocation lists](crate::access::credentials::revocation), one part per command. A part that is not the next expected one
 //! changes nothing, so any number of nodes may send the same list, and may retry.
 
+use strongroom_values::certificates::{LIST_NAME_MAX_BYTES, ListHeading};
+use strongroom_values::ids::{Invalid, Role};
+use strongroom_values::refusal::Refusal;
+
 use crate::access::credentials::revocation::{
-    ArrivingList, LIST_MAX_BYTES, LIST_NAME_MAX_BYTES, LIST_PART_BYTES, LISTS_MAX, LISTS_MAX_BYTES,
-    ListHeading, ListPart, ListRecord,
+    ArrivingList, LIST_MAX_BYTES, LIST_PART_BYTES, LISTS_MAX, LISTS_MAX_BYTES, ListPart, ListRecord,
 };
 use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::state::State;
-use crate::values::ids::{Invalid, Role};
-use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -33,7 +34,7 @@ pub(crate) fn apply<S: State>(
     }
     context.state.put(part);
     let parts = part.place + 1;
-    if parts < list.parts() {
+    if parts < ListPart::count(list) {
         record.arriving = Some(ArrivingList { heading: list.clone(), parts, at: context.at });
     } else {
         record.arriving = None;
@@ -52,7 +53,7 @@ pub(crate) fn apply_revoking<S: State>(
     part: &ListPart,
 ) -> Result<Reply, ApplyError> {
     let reply = apply(context, list, part)?;
-    if reply == Reply::ListPartStored && part.place + 1 == list.parts() {
+    if reply == Reply::ListPartStored && part.place + 1 == ListPart::count(list) {
         endings::take_back_grants(context)?;
     }
     Ok(reply)
@@ -65,7 +66,7 @@ fn check_part(list: &ListHeading, part: &ListPart) -> Result<(), Invalid> {
         return Err(Invalid::new("list", expected));
     }
     let is_part = part.list == list.digest
-        && part.place < list.parts()
+        && part.place < ListPart::count(list)
         && part.content.len() == LIST_PART_BYTES.min(list.bytes - part.place * LIST_PART_BYTES);
     if is_part { Ok(()) } else { Err(Invalid::new("part", "a whole part of this list")) }
 }
@@ -93,7 +94,7 @@ pub fn check_list_fits(records: &[ListRecord], list: &ListHeading) -> Result<(),
 
 fn delete_parts<S: State>(context: &mut ApplyContext<'_, S>, list: Option<ListHeading>) {
     let Some(list) = list else { return };
-    for place in 0..list.parts() {
+    for place in 0..ListPart::count(&list) {
         context.state.delete::<ListPart>(&ListPart::row_key(&list.digest, place));
     }
 }

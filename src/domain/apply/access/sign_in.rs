@@ -1,5 +1,8 @@
 //! Audits sign-ins to the portal, and limits how many audit records one person can cause by signing in.
 
+use strongroom_values::ids::Role;
+use strongroom_values::tally::HOUR_MS;
+
 use super::denials::is_power_of_ten;
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;
@@ -7,8 +10,6 @@ use crate::command::{NoteSignIn, Reply};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
-use crate::values::ids::Role;
-use crate::values::tally::HOUR_MS;
 
 /// Most sign-ins per person and hour that are each audited. Beyond the limit, only the first, the tenth, the hundredth
 /// and so on are audited.

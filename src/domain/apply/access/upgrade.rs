@@ -4,20 +4,20 @@
 //! release. The second phase visits every computer and ends the assignments that should not have come back: those of
 //! leavers, and those of previous owners that an erasure or a reactivation has restored.
 
+use strongroom_values::ids::MachineId;
+
 use super::AccessEdit;
 use crate::access::MachineAccess;
 use crate::access::records::assignments::Assignment;
 use crate::access::records::releases::{self, FoundBy};
 use crate::apply::ApplyContext;
-use crate::audit::AuditEvent;
 use crate::audit::earlier_releases::{LaterUndos, ReleaseProgress};
 use crate::audit::lookup::AUDIT_PAGE_MAX;
-use crate::latest::AuditRecord;
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{State, StateError};
-use crate::values::ids::MachineId;
 
 /// Most releases, and most computers, that one step handles.
 const RELEASES_PER_ENTRY_MAX: usize = 32;

@@ -4,18 +4,17 @@
 //! changes nothing.
 
 use data_encoding::HEXLOWER;
+use strongroom_values::ids::{Role, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::DAY_MS;
 
 use crate::apply::{ApplyContext, ApplyError};
-use crate::audit::AuditEvent;
 use crate::audit::expiry::{self, AuditExpiry, DELETED_PER_ENTRY_MAX, EXPIRY_EVERY_MS, GRACE_DAYS};
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::Reply;
-use crate::latest::AuditRecord;
 use crate::reports::lookup;
 use crate::state::rows::number_key;
 use crate::state::{State, StateError};
-use crate::values::ids::{Role, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::tally::DAY_MS;
 
 pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
     let role = context.by().role;

@@ -1,6 +1,9 @@
 //! Tracks how far the audit trail has been delivered to each notification receiver. Advancing a position is not
 //! audited, because that record would have to be delivered in turn.
 
+use strongroom_values::ids::{Invalid, Role};
+use strongroom_values::refusal::Refusal;
+
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::audit::notify::{
@@ -9,8 +12,6 @@ use crate::audit::notify::{
 use crate::command::Reply;
 use crate::policy::Operation;
 use crate::state::{Row as _, State};
-use crate::values::ids::{Invalid, Role};
-use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

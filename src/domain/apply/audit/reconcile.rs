@@ -14,6 +14,8 @@
 //! Approvals that were given without a quorum are audited and have no other effect: see
 //! [`approvals`](crate::audit::journal::approvals).
 
+use strongroom_values::ids::{ClusterName, Invalid, JournalPlace};
+
 use crate::access::approvals::reveal::Approval;
 use crate::access::disclosure::{REPEAT_MAX_MS, RepeatLimit};
 use crate::apply::access::{approval, reveal};
@@ -21,19 +23,15 @@ use crate::apply::compliance::agents;
 use crate::apply::control::many;
 use crate::apply::keys::copies;
 use crate::apply::{ApplyContext, ApplyError, check_source, requests};
-use crate::audit::AuditEvent;
-use crate::audit::journal::{
-    DegradedReveal, JournalEntry, JournalEvent, JournalPlace, REFUSAL_MAX_BYTES, ReconciledEntry,
-};
-use crate::command::{Action, Reply, Reveal, Revealed};
+use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, REFUSAL_MAX_BYTES, ReconciledEntry};
+use crate::audit::{AuditEvent, AuditRecord};
+use crate::command::{Action, Command, Reply, Reveal, Revealed};
 use crate::keys::sources::KeySources;
-use crate::latest::{AuditRecord, Command};
 use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::number_key;
 use crate::state::{State, StateError};
-use crate::values::ids::{ClusterName, Invalid};
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

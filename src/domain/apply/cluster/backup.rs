@@ -1,5 +1,7 @@
 //! Records backups and restore tests (drills), and turns the state of a backup into that of a new cluster.
 
+use strongroom_values::lineage::Fork;
+
 use super::nodes;
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::apply::audit::{audit_expiry, reconcile};
@@ -8,7 +10,7 @@ use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::audit::notify::ReceiverRecord;
 use crate::cluster::backup::{BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreCluster};
-use crate::cluster::lineage::{Fork, Lineage};
+use crate::cluster::lineage::Lineage;
 use crate::cluster::{ClusterRecord, NodeRecord};
 use crate::command::{BackupAction, Reply};
 use crate::policy::Operation;

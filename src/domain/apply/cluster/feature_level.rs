@@ -1,11 +1,13 @@
 //! Refuses the commands of a newer release until every member can apply them, and then raises the feature level.
 
+use strongroom_values::refusal::Refusal;
+
 use crate::apply::control::upgrade;
 use crate::apply::keys::copies;
 use crate::apply::{ApplyContext, ApplyError, access};
 use crate::audit::AuditEvent;
-use crate::command::Reply;
-use crate::latest::{Command, LevelFields};
+use crate::command::{Command, Reply};
+use crate::latest::LevelFields;
 use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
@@ -13,7 +15,6 @@ use crate::state::State;
 use crate::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
-use crate::values::refusal::Refusal;
 
 /// Refuses a command that needs a higher feature level than the cluster has.
 pub(crate) fn check<S: State>(state: &S, command: &Command) -> Result<(), ApplyError> {

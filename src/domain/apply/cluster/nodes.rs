@@ -7,12 +7,16 @@
 //! A removed node can still open everything that was sealed until its removal. So the keyring that excludes it must
 //! have a new data key.
 
+use strongroom_values::ids::{Invalid, NodeId, Role};
+use strongroom_values::lineage::Fork;
+use strongroom_values::refusal::Refusal;
+
 use crate::access::approvals::request::RequestedAction;
 use crate::access::credentials::invitations::NodeKeyRecord;
 use crate::apply::control::{consent, endings};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
-use crate::cluster::lineage::{Fork, Lineage};
+use crate::cluster::lineage::Lineage;
 use crate::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NODES_MAX, NodeRecord};
 use crate::command::{AdmitNode, Initialize, RecoverCluster, RemoveNode, Reply};
 use crate::latest::{AddedEvent, NodePlace};
@@ -21,8 +25,6 @@ use crate::reports::lookup;
 use crate::state::State;
 use crate::state::growth::Grown;
 use crate::state::rows::{ONLY_ROW, number_key};
-use crate::values::ids::{Invalid, NodeId, Role};
-use crate::values::refusal::Refusal;
 
 /// Longest address of a node, in bytes: a DNS name, a colon and a port.
 pub const NODE_ADDRESS_MAX_BYTES: usize = 259;

@@ -6,6 +6,9 @@
 //! recipient that only one person has asked for. Each change of the recipients in use replaces the keyring, so a
 //! keyring that follows the stored one was sealed to the current recipients.
 
+use strongroom_values::ids::{Invalid, Role};
+use strongroom_values::refusal::Refusal;
+
 use super::nodes;
 use crate::access::approvals::request::RequestedAction;
 use crate::apply::control::consent::{self, ControlledAction};
@@ -18,12 +21,10 @@ use crate::cluster::recipients::{
 };
 use crate::command::Reply;
 use crate::legacy;
-use crate::policy::Operation;
+use crate::policy::{Operation, is_second};
 use crate::reports::lookup;
 use crate::state::State;
 use crate::state::rows::ONLY_ROW;
-use crate::values::ids::{Invalid, Role};
-use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -72,7 +73,7 @@ fn add<S: State>(
             };
             // Up to level 12, a second officer approves by sending the same command.
             let is_second =
-                legacy::SIX_SECOND_PERSONS.holds(context.state)? && by.is_second_to(&asked_by.person());
+                legacy::SIX_SECOND_PERSONS.holds(context.state)? && is_second(by, &asked_by.person());
             let consent = action.consent(context)?;
             let second = consent.as_ref().map(|consent| consent.second.clone());
             let Some(second) = second.or(is_second.then(|| by.clone())) else { return ask(context, action) };

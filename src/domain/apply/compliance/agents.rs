@@ -1,18 +1,20 @@
 //! Maintains a computer's [`AgentRecord`], and audits the agent's changes to drives and unusual recoveries.
 
+use strongroom_values::ids::{MachineId, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+
 use crate::access::names::{domain_by, resolve};
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError, compliance};
 use crate::command::{Reply, UploadOutcome};
-use crate::keys::{KeyRecord, KeyState};
-use crate::latest::{AddedEvent, AgentRecord, AgentReport, Doubt, Noted, Requirements};
+use crate::keys::KeyRecord;
+use crate::latest::{AddedEvent, AgentRecord, AgentReport, Doubt, Noted};
 use crate::legacy;
 use crate::machines::reported::contact::is_contact_due;
 use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, Timestamp, VolumeId};
 
 /// Stores a compliance report. `agent_report`, which describes the agent's own work, is stored only if `report` is the
 /// computer's newest.
@@ -159,7 +161,7 @@ pub(super) fn edit<S: State>(
         context.audit(Grown::Added(AddedEvent::DriveChanged { machine: id.clone(), changed_at }));
     }
     if let Some((cause, recovered_at)) = noted.unusual.zip(record.unusual_at) {
-        let (_, group) = Requirements::read(context.state, id, context.at)?;
+        let (_, group) = crate::compliance::requirements::of(context.state, id, context.at)?;
         context.audit(Grown::Added(AddedEvent::UnusualRecovery {
             machine: id.clone(),
             cause,

@@ -1,6 +1,8 @@
 //! The rules for reports at feature levels 4 to 11. Every sender is trusted, and the users in a report are added to the
 //! computer's list of users.
 
+use strongroom_values::ids::MachineId;
+
 use super::{MergedReports, accepted_outcome, merge, note_agents_domain, settle_confirmations};
 use crate::apply::ApplyContext;
 use crate::apply::keys::rotation::earlier::retire_by_report;
@@ -11,7 +13,6 @@ use crate::machines::MachineRecord;
 use crate::machines::reported::{LastReport, MachineReport, Merged};
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::MachineId;
 
 pub(super) fn receive<S: State>(
     context: &mut ApplyContext<'_, S>,

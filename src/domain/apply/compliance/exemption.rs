@@ -1,6 +1,10 @@
 //! Requests, grants, rejects and revokes exemptions from the compliance policy. Each step leaves an audit record, so an
 //! hourly limit on requests bounds how many records one person can cause.
 
+use strongroom_values::ids::{Invalid, Timestamp, is_plain};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::HOUR_MS;
+
 use crate::apply::{ApplyContext, ApplyError, REASON_MAX_BYTES, requests};
 use crate::audit::AuditEvent;
 use crate::command::{DecideExemption, Reply, RequestExemption};
@@ -9,9 +13,6 @@ use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, State};
-use crate::values::ids::{Invalid, Timestamp, is_plain};
-use crate::values::refusal::Refusal;
-use crate::values::tally::HOUR_MS;
 
 /// The maximum number of exemptions that one person may request within an hour, up to feature level 12.
 pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 100;

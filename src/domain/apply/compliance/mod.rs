@@ -16,6 +16,9 @@ pub(super) mod others;
 
 use std::collections::BTreeMap;
 
+use strongroom_values::ids::{Invalid, MachineId, Role, Timestamp, UserName};
+use strongroom_values::refusal::Refusal;
+
 use super::access::AccessEdit;
 use super::keys::rotation;
 use super::machines::{life, machine};
@@ -34,8 +37,6 @@ use crate::machines::reported::{
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{Invalid, MachineId, Role, Timestamp, UserName};
-use crate::values::refusal::Refusal;
 
 /// The maximum number of uploads in one command.
 pub const COMPLIANCE_BATCH_MAX: usize = 256;

@@ -4,6 +4,8 @@
 //! The computer's main report, which has the history, is the newest one from an authoritative device. So a stranger who
 //! enrols under the name can make the status worse, but never better.
 
+use strongroom_values::ids::{DeviceId, Timestamp};
+
 use super::{agents, store};
 use crate::access::computer::Computer;
 use crate::apply::ApplyContext;
@@ -16,7 +18,6 @@ use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
-use crate::values::ids::{DeviceId, Timestamp};
 
 /// Whether the caller may not replace the computer's main report: the caller is not authoritative, and either it was
 /// rejected or the main report comes from an authoritative sender.

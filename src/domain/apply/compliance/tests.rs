@@ -2,22 +2,21 @@
 
 use std::cell::Cell;
 
+use strongroom_values::ids::{KeyId, LogPosition, Role, Timestamp, VOLUME_ID_MAX_BYTES};
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
 use uuid::Uuid;
 
 use super::*;
-use crate::apply::apply;
 use crate::command::{Action, Command};
 use crate::machines::MachineRecord;
 use crate::machines::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
 use crate::machines::reported::history::{CHANGES_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_DAYS};
-use crate::machines::reported::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
 use crate::machines::reported::{HistoryIndex, StateAt, VolumeReport};
 use crate::state::features::{FeatureLevel, FeatureLevelRecord};
 use crate::state::memory::Memory;
-use crate::state::{LogPosition, Row, Rows, Table};
-use crate::testing::{command, initialize, report};
-use crate::values::ids::{KeyId, Role, Timestamp, VOLUME_ID_MAX_BYTES};
-use crate::values::tally::DAY_MS;
+use crate::state::{Row, Rows, Table};
+use crate::testing::{apply, command, initialize, report};
 
 /// Rows that every command reads or writes: the cluster, the heads, the feature level.
 const OF_EVERY_COMMAND: usize = 4;

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{Identity, Invalid, MachineId, RequestId, Role, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
+
 use super::{endings, many};
 use crate::access::approvals::request::{
-    CHANGES_MAX, LISTED_MAX, REQUESTS_MAX, REQUESTS_OF_ONE_MAX, UserChange,
+    CHANGES_MAX, LISTED_MAX, Listed, REQUESTS_MAX, REQUESTS_OF_ONE_MAX, Request, RequestedAction, UserChange,
 };
-use crate::access::approvals::request::{Listed, Request, RequestedAction};
 use crate::access::approvals::reveal::DecideApproval;
 use crate::access::approvals::{self, second};
 use crate::access::credentials::setup::profiles_of_setup;
@@ -15,9 +18,6 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::latest::{AddedEvent, Denial};
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
-use crate::values::ids::{Identity, Invalid, MachineId, RequestId, Role, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
 /// A controlled action: what a command is about to do, and on whose behalf. It is used to find the matching approval in
 /// the queue of requests, or to request one.

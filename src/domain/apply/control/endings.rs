@@ -1,9 +1,10 @@
 //! Invalidates requests and approvals. That happens when one is used, is rejected or expires, when the requester or
 //! approver is revoked or their name is released, when a CA publishes a revocation list, and after a restore.
 
+use strongroom_values::ids::{Identity, MachineId, Role, Timestamp};
+
 use super::consent::store;
-use crate::access::approvals::request::REQUESTS_MAX;
-use crate::access::approvals::request::{Listed, Request, RequestedAction};
+use crate::access::approvals::request::{Listed, REQUESTS_MAX, Request, RequestedAction};
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::apply::ApplyContext;
 use crate::cluster::recipients::OfflineRecipients;
@@ -12,7 +13,6 @@ use crate::legacy;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, State, StateError};
-use crate::values::ids::{Identity, MachineId, Role, Timestamp};
 
 /// The maximum number of listed computers that one command deletes from ended requests. A later command continues.
 const DELETED_PER_ENTRY_MAX: usize = 4_096;

@@ -5,9 +5,11 @@
 //! A change over the limit is skipped and listed in a request for approval. The rest of its row still takes effect, so
 //! escrowing a key never waits for an approver.
 
+use strongroom_values::ids::{MachineId, Role, Timestamp};
+use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
+
 use super::consent::ControlledAction;
-use crate::access::approvals::request::RequestedAction;
-use crate::access::approvals::request::UserChange;
+use crate::access::approvals::request::{RequestedAction, UserChange};
 use crate::access::approvals::{self, USER_CHANGES_PER_DAY, UserChanges};
 use crate::access::records::usage::WaitingTime;
 use crate::apply::machines::imports;
@@ -18,8 +20,6 @@ use crate::keys::sources::ImportLog;
 use crate::latest::Denial;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, Role, Timestamp};
-use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
 /// A permit to make one change. Consume it with [`ChangePermit::use_up`] when the change is made.
 #[must_use]

@@ -1,5 +1,7 @@
 //! Applies [requests for many keys](crate::access::approvals::many), and their pages.
 
+use strongroom_values::ids::{Identity, RequestId, Timestamp};
+
 use super::consent::ControlledAction;
 use crate::access::approvals::many::{
     self, ASKED_PER_ENTRY_MAX, AskMany, ManyRequest, PAGE_KEYS_MAX, RevealMany,
@@ -15,7 +17,6 @@ use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
-use crate::values::ids::{Identity, RequestId, Timestamp};
 
 /// Creates a request, or adds computers to it until it is granted. Repeating the command changes nothing.
 pub(crate) fn ask<S: State>(context: &mut ApplyContext<'_, S>, asked: &AskMany) -> Result<Reply, ApplyError> {

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{MachineId, UserName};
+
 use super::import_limit::{ChangePermit, began_at, is_importer, may_change, other_change, waiting_time};
 use crate::access::MachineAccess;
 use crate::access::approvals::need::ApprovalPatterns;
@@ -18,7 +20,6 @@ use crate::machines::inventory::InventoryRecord;
 use crate::policy::patterns::{self, PatternSet, PatternTargets};
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, UserName};
 
 /// A name, domain or OU that an imported row gives to a computer.
 #[derive(Clone, Copy)]

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{Role, Timestamp, UserName};
+
 use super::consent;
 use crate::access::approvals::need::{ApprovalPatterns, FormerLinks};
 use crate::access::approvals::request::RequestedAction;
@@ -16,7 +18,6 @@ use crate::keys::KeyRecord;
 use crate::legacy;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
-use crate::values::ids::{Role, Timestamp, UserName};
 
 /// Stores with `key` why it requires approval now. Call this before the key is taken out of use or, with `is_leaving`,
 /// before it moves to another computer.

@@ -2,21 +2,20 @@
 //! only in the computer's row, and kept it after the requesting officer was revoked. The audit trail shows both the
 //! requests and the revocations.
 
+use strongroom_values::ids::{Identity, MachineId, RequestId, Timestamp};
+use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
+
 use super::consent::store;
 use super::endings;
-use crate::access::approvals::request::{Listed, Request, RequestedAction};
-use crate::access::approvals::request::{REQUESTS_MAX, UserChange};
+use crate::access::approvals::request::{Listed, REQUESTS_MAX, Request, RequestedAction, UserChange};
 use crate::access::credentials::invitations::is_meant;
 use crate::apply::ApplyContext;
-use crate::audit::AuditEvent;
 use crate::audit::lookup::AUDIT_PAGE_MAX;
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::cluster::recipients::OfflineRecipients;
-use crate::latest::AuditRecord;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
-use crate::values::ids::{Identity, MachineId, RequestId, Timestamp};
-use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
 /// The maximum number of audit records that the upgrade reads. An officer must repeat any older request.
 const READ_RECORDS_MAX: u64 = 50_000;

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{KeyId, MachineId, Timestamp, UserName};
+use strongroom_values::tally::DAY_MS;
+
 use super::import_limit::{ChangePermit, deed_of, is_importer, waiting_time};
 use super::names::new_needs;
-use crate::access::MachineAccess;
-use crate::access::approvals;
 use crate::access::approvals::need::ApprovalPatterns;
-use crate::access::approvals::request::UserChange;
-use crate::access::approvals::request::{Listed, RequestedAction};
+use crate::access::approvals::request::{Listed, RequestedAction, UserChange};
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment};
 use crate::access::records::drives::ClosedKey;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::usage::Usage;
+use crate::access::{MachineAccess, approvals};
 use crate::apply::ApplyContext;
 use crate::apply::machines::changes::ChangedMachines;
 use crate::keys::KeyRecord;
@@ -21,8 +22,6 @@ use crate::latest::{AddedEvent, Denial};
 use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
-use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
-use crate::values::tally::DAY_MS;
 
 /// The changes that the imported rows of one command have made to users and their computers.
 #[derive(Default)]
@@ -207,7 +206,7 @@ pub(crate) fn audit<S: State>(context: &mut ApplyContext<'_, S>) {
         let mut bytes = 0;
         let fitting = rest.iter().take_while(|entry| {
             bytes += serde_json::to_vec(entry).map_or(0, |json| json.len());
-            bytes <= crate::audit::line::LINE_MAX_BYTES / 2
+            bytes <= strongroom_trail::line::LINE_MAX_BYTES / 2
         });
         // A single entry needs no measuring.
         let count = if rest.len() == 1 { 1 } else { fitting.count().max(1) };

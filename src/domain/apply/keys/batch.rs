@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_values::ids::MachineId;
+
 use super::rotation;
 use crate::access::updates::import::owner_changes::OwnerChange;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::machines::MachineRecord;
 use crate::state::{State, StateError};
-use crate::values::ids::MachineId;
 
 /// What a command remembers from one key to the next. None of it is stored.
 #[derive(Default)]

@@ -11,16 +11,17 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{KeyId, MachineId, Timestamp};
+use strongroom_values::order::Order as _;
+use strongroom_values::tally::DAY_MS;
+
 use super::batch;
 use crate::access::lookup;
 use crate::apply::ApplyContext;
 use crate::keys::rotation::{MachineKeyState, key_of};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use crate::legacy;
-use crate::order::Order as _;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::{KeyId, MachineId, Timestamp};
-use crate::values::tally::DAY_MS;
 
 /// Replaced keys are archived whenever the number of unarchived keys is a multiple of this.
 const ARCHIVE_INTERVAL_KEYS: usize = 32;

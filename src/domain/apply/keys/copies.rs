@@ -3,18 +3,20 @@
 //!
 //! Call these functions while no [`AccessEdit`](crate::apply::access::AccessEdit) is open.
 
+use strongroom_values::ids::{KeyId, MachineId, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::Fingerprint;
+
 use super::capacity;
 use crate::apply::ApplyContext;
 use crate::apply::access::{edit_id, reveal};
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::sources::{COPIES_MAX, IndexProgress, SecretRecord};
-use crate::keys::{KeyRecord, KeyState, MachineKey};
+use crate::keys::{KeyRecord, MachineKey};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
-use crate::values::ids::{KeyId, MachineId, Timestamp};
-use crate::values::sealed::Fingerprint;
 
 /// An escrow is compared with at most this many copies, the newest. A thousand clones of one image must not cost a
 /// million reads.

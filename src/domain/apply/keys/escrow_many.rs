@@ -4,20 +4,21 @@
 //! key, does not hold up the others. Each has its own request id, so a conflict is audited once even if the retry comes
 //! in another batch.
 
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{Invalid, RequestId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::sealed;
+
 use super::batch;
 use super::escrow::{self, Offer};
 use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError, check_count};
-use crate::command::filing::{RowNotes, SealingRequest};
-use crate::command::{Action, BatchedEscrow, Escrow, EscrowAnswer, ImportedKey, Reply};
-use crate::keys::KeyState;
-use crate::latest::Command;
+use crate::command::filing::SealingRequest;
+use crate::command::{Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Reply};
 use crate::legacy;
 use crate::policy::Operation;
 use crate::state::{State, StateError};
-use crate::values::ids::{Invalid, RequestId};
-use crate::values::refusal::Refusal;
-use crate::values::sealed;
 
 /// Most escrows in one command. More would gain little, and later commands have to wait for all of them.
 pub const ESCROWS_PER_ENTRY_MAX: usize = 256;

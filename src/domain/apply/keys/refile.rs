@@ -1,6 +1,9 @@
 //! The two changes that every correction is made of: a key gets another *place*, which is its id, computer and volume,
 //! or another state. Neither deletes a secret.
 
+use strongroom_values::ids::KeyId;
+use strongroom_values::key_state::KeyState;
+
 use super::batch::keys_changed;
 use super::{capacity, copies, reseal};
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
@@ -15,14 +18,13 @@ use crate::cluster::KeyringRecord;
 use crate::command::filing::{KeyPlace, SealingRequest};
 use crate::keys::lookup::FIND_ROWS_MAX;
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey, OlderKey};
+use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::salvage::HELD_INDEFINITELY;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::KeyId;
 
 /// Most rivals that are linked to one id. A *rival* is a key that was sent with this id, but is stored under another.
 /// Further rivals can still be found through their computers.

@@ -8,6 +8,11 @@
 //! are still under older data keys. So the state, not the leader, decides when a pass is complete: no
 //! [escrow](super::escrow) stores a new key under an older data key, and the pass has checked all the others.
 
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::Invalid;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::sealed::Sealed;
+
 use crate::apply::cluster::nodes;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
@@ -18,10 +23,6 @@ use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
 use crate::state::rows::ONLY_ROW;
-use crate::values::digest::Canonical;
-use crate::values::ids::Invalid;
-use crate::values::refusal::Refusal;
-use crate::values::sealed::Sealed;
 
 /// Most keys that a step covers.
 pub const RESEAL_ROWS_MAX: u32 = 256;

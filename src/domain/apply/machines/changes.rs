@@ -3,20 +3,20 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{LogPosition, MachineId, RequestId, Timestamp};
+use strongroom_values::inventory::ImportedMachine;
 
 use super::{imports, inventory, labels};
 use crate::access::approvals::request::Listed;
 use crate::access::records::control::Control;
 use crate::access::records::labels::MachineLabel;
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::filing::RowNotes;
-use crate::latest::Command;
+use crate::command::Command;
 use crate::legacy;
-use crate::machines::inventory::ImportedMachine;
 use crate::state::growth::{AddedRow, Cascading};
 use crate::state::rows::ONLY_ROW;
-use crate::state::{LogPosition, Rows, State, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp};
+use crate::state::{Rows, State, StateError};
 
 /// What all runs of one import have changed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

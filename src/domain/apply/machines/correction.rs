@@ -1,5 +1,9 @@
 //! Applies an officer's corrections, such as renaming a computer, moving a key or undoing an import.
 
+use strongroom_values::ids::{Invalid, KeyId, MachineId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+
 use super::{erase, freed_names, holds, imports, life, machine, merge, undo};
 use crate::access::names::{NamedMachine, resolve};
 use crate::access::records::life::RetiredBy;
@@ -9,15 +13,13 @@ use crate::apply::{ApplyContext, ApplyError, check_reason, requests};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::command::filing::{Correction, KeyPlace, REFILED_PER_ENTRY_MAX};
+use crate::keys::KeyRecord;
 use crate::keys::rotation::{keys_of, recent_keys_of};
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{KeyRecord, KeyState};
 use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
-use crate::values::ids::{Invalid, KeyId, MachineId};
-use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

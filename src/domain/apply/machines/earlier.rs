@@ -1,18 +1,20 @@
 //! The rules for computers at feature levels 1 to 11, where a computer has a plain list of users and no access row.
 //! [`replace_computer`] is a rule of level 12.
 
+use strongroom_values::ids::{MachineId, Timestamp, UserName};
+use strongroom_values::inventory::ImportedMachine;
+
 use super::{inventory, machine, review};
+use crate::access::names::MachineName;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::command::ImportOutcome;
 use crate::keys::rotation::keys_of;
 use crate::legacy;
-use crate::machines::inventory::ImportedMachine;
 use crate::machines::reported::ComplianceRecord;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX, UserMachine};
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, Timestamp, UserName};
 
 /// The time at which imported users count as seen: before all users that a device or an escrow named.
 const NEVER_SEEN: Timestamp = Timestamp(0);
@@ -23,7 +25,7 @@ pub(super) fn new_machine<S: State>(
     id: &MachineId,
     at: Timestamp,
 ) -> Result<MachineRecord, StateError> {
-    if let Some(name) = id.name()
+    if let Some(name) = MachineName::of(id)
         && !legacy::EXACT_MACHINE_NAMES.holds(context.state)?
     {
         context.state.put_new(&name);

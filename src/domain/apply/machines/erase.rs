@@ -1,16 +1,18 @@
 //! The only commands that erase data: purging a computer, and forgetting a person.
 
+use strongroom_values::ids::{Identity, MachineId, UserName};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+
 use super::{holds, labels, machine, review};
-use crate::access::MachineAccess;
-use crate::access::approvals;
-use crate::access::approvals::request::RequestedAction;
-use crate::access::approvals::request::purge_asked_by;
+use crate::access::approvals::request::{RequestedAction, purge_asked_by};
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::computer::Computer;
 use crate::access::credentials::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::{MachineName, reported_names};
 use crate::access::people::{Person, UserNames};
 use crate::access::records::releases;
+use crate::access::{MachineAccess, approvals};
 use crate::apply::access::{AccessEdit, edit, enrolment, indexed_users, people};
 use crate::apply::control::consent::{self, ControlledAction};
 use crate::apply::control::endings;
@@ -19,18 +21,17 @@ use crate::apply::{ApplyContext, ApplyError, compliance};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::compliance::Exemption;
+use crate::keys::KEYS_PER_MACHINE_MAX;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
 use crate::legacy;
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::ComplianceRecord;
 use crate::machines::{MachineRecord, UserMachine};
+use crate::policy::is_second;
 use crate::reports::lookup;
 use crate::salvage::Subject;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::{Identity, MachineId, UserName};
-use crate::values::refusal::Refusal;
 
 /// The maximum number of keys that one log entry deletes.
 const PURGED_PER_ENTRY_MAX: usize = 256;
@@ -64,7 +65,7 @@ pub(crate) fn purge<S: State>(
     let consent = action.consent(context)?;
     let requester = consent.as_ref().map(|consent| consent.first().clone());
     if let Some(requester) =
-        requester.or(legacy_requester.filter(|requester| by.is_second_to(&requester.person())))
+        requester.or(legacy_requester.filter(|requester| is_second(by, &requester.person())))
     {
         hand_over_ids(context, id)?;
         let reply = delete(context, machine, &requester)?;

@@ -4,23 +4,24 @@
 //! If the rename of PC-1 to PC-2 is lost and another computer is now called PC-1, that record may hold two computers,
 //! and is *in doubt*. The salvage that reveals this may run before or after these operations.
 
+use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::key_state::KeyState;
+
 use super::labels;
 use crate::access::computer::Computer;
 use crate::access::matching::mixed_records::is_in_doubt;
-use crate::access::names::is_same_id;
-use crate::access::names::resolve;
+use crate::access::names::{is_same_id, resolve};
 use crate::access::records::guesses::Guess;
 use crate::access::records::renames::NameUse;
 use crate::access::records::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::access::{AccessEdit, access_of};
+use crate::keys::KEYS_PER_MACHINE_MAX;
 use crate::keys::rotation::first_keys_of;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{MachineId, Timestamp};
 
 /// Records the names in use and the latest additions of both `from` and `into`, before keys move between them.
 pub(super) fn begin_move<S: State>(

@@ -3,12 +3,14 @@
 //! A *guess* is a conclusion from imports that two names mean the same computer. For example, a key of PC-1 is imported
 //! again under PC-2, so PC-1 is renamed. If either import is undone, the record may hold two computers.
 
+use strongroom_values::ids::{MachineId, RequestId, Timestamp};
+use strongroom_values::key_state::KeyState;
+
 use super::freed_names::{change, end_doubt_if_resolved};
 use super::labels;
 use crate::access::computer::Computer;
 use crate::access::matching::sources::renames_of;
-use crate::access::names::is_same_id;
-use crate::access::names::{MachineName, domain_of, is_same_domain, resolve};
+use crate::access::names::{MachineName, domain_of, is_same_domain, is_same_id, resolve};
 use crate::access::records::guesses::{Evidence, Guess, just_before};
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::renames::{LOST_RENAMES_MAX, Renames};
@@ -16,12 +18,11 @@ use crate::access::records::witnesses::{SupportingImports, imports_supporting_id
 use crate::apply::access::access_of;
 use crate::apply::control::import_limit::may_change;
 use crate::apply::{ApplyContext, ApplyError};
+use crate::keys::KEYS_PER_MACHINE_MAX;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{ImportLog, KeySources};
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
 use crate::reports::lookup;
 use crate::state::{Row as _, Rows, State, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp};
 
 /// Calls `join` to combine the records `from` and `to`, stores the guess that `evidence` justifies this, and returns
 /// it.

@@ -8,6 +8,10 @@
 //! Only the name links a key to its computer. So a purge can still delete the key of another computer with the same
 //! name, if that key appears to be older than the retirement.
 
+use strongroom_values::ids::{KeyId, MachineId, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::{DAY_MS, HOUR_MS};
+
 use super::imports;
 use crate::access::computer::Computer;
 use crate::access::matching::mixed_records::is_in_doubt;
@@ -22,9 +26,6 @@ use crate::reports::lookup;
 use crate::salvage::{Decision, HELD_INDEFINITELY, Subject};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{KeyId, MachineId, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::tally::{DAY_MS, HOUR_MS};
 
 /// A key that arrives within this time after an import has retired its computer counts as part of the same import.
 const SAME_IMPORT_MS: u64 = HOUR_MS;

@@ -1,6 +1,9 @@
 //! Records each import, and its *claims*: the computer and volume under which it listed each key. [`undo`](super::undo)
 //! uses these records to take an import back.
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+
 use super::{guesses, life};
 use crate::access::matching::sources::{renames_of, source_ids_of};
 use crate::access::records::imports::ImportStatement;
@@ -13,13 +16,12 @@ use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
-use crate::command::filing::{KeyPlace, Renaming, RowNotes};
+use crate::command::filing::KeyPlace;
 use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources, UNRECORDED, Withdrawal};
 use crate::keys::{KeyOrigin, KeyRecord};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 
 /// Marks the command as part of an import, and logs the import if it is new. An undone import that runs again is new.
 pub(crate) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {

@@ -4,20 +4,22 @@
 //! a check-in. Imported users replace those of earlier imports. Repeating an import changes nothing, so the request id
 //! is not remembered.
 
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::inventory::ImportedMachine;
+
 use super::{earlier, imports, machine};
 use crate::access::approvals;
 use crate::access::computer::Computer;
 use crate::apply::access::AccessEdit;
 use crate::apply::control::names::{self, Naming};
 use crate::apply::{ApplyContext, ApplyError, check_count};
-use crate::command::filing::RowNotes;
 use crate::command::{ImportOutcome, Reply};
 use crate::legacy;
-use crate::machines::inventory::{ImportedMachine, InventoryRecord};
+use crate::machines::inventory::InventoryRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, Timestamp};
 
 /// The maximum number of computers in one command.
 pub const MACHINES_PER_ENTRY_MAX: usize = 256;

@@ -3,6 +3,9 @@
 //! A node proposes a label before the keys or reports that came with it, because the label can decide which computer a
 //! key is sealed for. Repeating a label changes nothing.
 
+use strongroom_values::ids::MachineId;
+use strongroom_values::refusal::Refusal;
+
 use super::{earlier, guesses, imports, machine, merge};
 use crate::access::MachineAccess;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
@@ -21,8 +24,6 @@ use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::state::{Row, State};
-use crate::values::ids::MachineId;
-use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -72,7 +73,7 @@ pub(super) fn store<S: State>(
         edit.access.claim_name(name);
     } else if !name.is_empty() {
         edit.access.note_name(name);
-        put_name(context, id.reported_name(name, FeatureLevel::VERSION_0_2));
+        put_name(context, MachineName::reported(&id, name, FeatureLevel::VERSION_0_2));
         let mut description =
             lookup::inventory(context.state, &id)?.map(|row| row.description).unwrap_or_default();
         if is_import && description.name.is_empty() {
@@ -165,14 +166,16 @@ pub(crate) fn free_id<S: State>(context: &mut ApplyContext<'_, S>, machine: &Mac
 /// The two possible index rows for a serial number or a former id: one that resolves it to the computer like its own
 /// name, and one (`is_told`) that only a search uses.
 pub(crate) fn alias_rows(machine: &MachineId, serial: &MachineId) -> impl Iterator<Item = MachineName> {
-    let search_row = machine.reported_name(serial.as_str(), FeatureLevel::VERSION_0_2);
+    let search_row = MachineName::reported(machine, serial.as_str(), FeatureLevel::VERSION_0_2);
     search_row.into_iter().flat_map(|row| [MachineName { is_told: false, ..row.clone() }, row])
 }
 
 /// All index rows that may exist for a computer's other names, former ids and serial number.
 pub(crate) fn name_rows(access: &MachineAccess) -> Vec<MachineName> {
-    let search_rows =
-        access.names.iter().filter_map(|name| access.machine.reported_name(name, FeatureLevel::VERSION_0_2));
+    let search_rows = access
+        .names
+        .iter()
+        .filter_map(|name| MachineName::reported(&access.machine, name, FeatureLevel::VERSION_0_2));
     search_rows
         .chain(access.serial.iter().chain(&access.former_ids).flat_map(|id| alias_rows(&access.machine, id)))
         .collect()

@@ -1,5 +1,9 @@
 //! Retires a computer, marks it as lost, and reactivates it.
 
+use strongroom_values::ids::{Invalid, RequestId, Timestamp};
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::{Conversion, Protection, VolumeKind};
+
 use super::machine;
 use crate::access::approvals::request::RequestedAction;
 use crate::access::records::life::{Loss, RetiredBy};
@@ -9,11 +13,8 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::keys::sources::ImportLog;
 use crate::machines::reported::StateAt;
-use crate::machines::reported::words::{Conversion, Protection, VolumeKind};
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{Invalid, RequestId, Timestamp};
-use crate::values::tally::DAY_MS;
 
 /// An import does not retire a computer that has checked in within this time: it may have moved to another directory.
 const IN_USE_DAYS: u64 = 30;

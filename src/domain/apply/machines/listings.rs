@@ -1,6 +1,8 @@
 //! Stores what imports say about [Entra devices](crate::access::records::listings): which computer name a device has, and which
 //! keys belong to it. Storing the same fact twice changes nothing.
 
+use strongroom_values::ids::{MachineId, Timestamp};
+
 use crate::access::approvals;
 use crate::access::computer::Computer;
 use crate::access::records::key_past::KeyPast;
@@ -12,7 +14,6 @@ use crate::keys::rotation::first_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{MachineId, Timestamp};
 
 /// Stores `fact`, unless its computer or key is unknown.
 pub(super) fn store<S: State>(

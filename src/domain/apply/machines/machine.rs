@@ -1,10 +1,10 @@
 //! Resolves computer names, and stores a computer's basic data: its record, names, domain and last check-in.
 
+use strongroom_values::ids::{MachineId, Timestamp, UserName, real_domain};
+
 use super::{earlier, guesses};
 use crate::access::MachineAccess;
-use crate::access::names::{
-    MachineName, NamedMachine, machines_of_host, real_domain, reported_names, resolve,
-};
+use crate::access::names::{MachineName, NamedMachine, machines_of_host, reported_names, resolve};
 use crate::access::records::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::control::names::may_give_domain;
@@ -15,7 +15,6 @@ use crate::machines::reported::{LastContact, LastReport};
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::{MachineId, Timestamp, UserName};
 
 /// Returns the `existing` record of a computer, or a new one that is first seen at `at`. The caller must write it.
 pub(crate) fn existing_or_new<S: State>(
@@ -38,7 +37,7 @@ pub(crate) fn existing_or_new<S: State>(
             context.state.put(&MachineAccess { earlier_namesakes, ..MachineAccess::none(id.clone()) });
         }
     }
-    if let Some(name) = id.name() {
+    if let Some(name) = MachineName::of(id) {
         context.state.put_new(&name);
     }
     Ok(MachineRecord::first_heard_of(id.clone(), at))
@@ -86,7 +85,7 @@ pub(crate) fn note_reported_name<S: State>(
     let is_in_use = Usage::read(context.state, &machine.row_key())?
         .is_some_and(|usage| usage.has_other_named(device, before));
     if let Some(before) =
-        machine.reported_name(before, level).filter(|before| !is_in_use && !names.contains(before))
+        MachineName::reported(machine, before, level).filter(|before| !is_in_use && !names.contains(before))
     {
         context.state.delete::<MachineName>(&before.key());
     }

@@ -1,6 +1,9 @@
 //! Renames a computer, or merges two records of the same computer. The keys move first, a limited number in each log
 //! entry, because each must be resealed. Everything else moves after the last key.
 
+use strongroom_values::ids::MachineId;
+use strongroom_values::sealed::sealed_bytes;
+
 use super::{freed_names, holds, labels, machine, review};
 use crate::access::matching::sources::has_no_device;
 use crate::access::names::MachineName;
@@ -15,8 +18,6 @@ use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::MachineId;
-use crate::values::sealed::sealed_bytes;
 
 /// Renames `from`. The old name becomes free for another computer, unless a device has enrolled or checked in under it.
 pub(crate) fn rename<S: State>(

@@ -8,6 +8,9 @@
 //! then everything else, with an audit record. Repeating a step changes nothing, so the migration can be interrupted
 //! and restarted at any point. Renames and merges share the last step, [`join_rest`].
 
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::typed::lower;
+
 use super::{earlier, labels, machine};
 use crate::access::MachineAccess;
 use crate::access::approvals::request::RequestedAction;
@@ -31,8 +34,6 @@ use crate::reports::lookup;
 use crate::state::features::ReviewRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, Rows, State, StateError};
-use crate::values::ids::{Invalid, MachineId};
-use crate::values::typed::lower;
 
 /// The maximum number of computers in one command.
 pub const REVIEWED_PER_ENTRY_MAX: usize = 256;
@@ -66,7 +67,7 @@ pub fn due<S: Rows>(rows: &S, machine: &MachineId) -> Result<MachineMigration, S
 
 /// The index rows for a computer's id and its reported names.
 pub(crate) fn names_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
-    Ok(id.name().into_iter().chain(names::reported_names(rows, id)?).collect())
+    Ok(MachineName::of(id).into_iter().chain(names::reported_names(rows, id)?).collect())
 }
 
 pub(crate) fn apply<S: State>(

@@ -2,18 +2,18 @@
 //! Fleet or Jamf. A key that arrives without a computer name is stored under that id, and moves to its computer once a
 //! row links the id to a name. Repeating a command changes nothing.
 
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp};
+use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
 use super::{freed_names, guesses, imports, labels, listings, merge};
-use crate::access::matching::sources::LinkChange;
 use crate::access::matching::sources::facts::FACTS_PER_ROW_MAX;
-use crate::access::matching::sources::{SourceLink, renames_of, source_ids_of, stated_ids_of};
+use crate::access::matching::sources::{LinkChange, SourceLink, renames_of, source_ids_of, stated_ids_of};
 use crate::access::names::MachineName;
 use crate::access::records::guesses::{Evidence, Guess};
 use crate::access::records::key_past::{Joined, KeyPast, Namesake};
 use crate::access::records::listings::{DeviceFact, Tie};
-use crate::access::records::machine_access::FORMER_IDS_MAX;
-use crate::access::records::source_ids::SOURCE_IDS_MAX;
+use crate::access::records::machine_access::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
 use crate::access::records::usage::Usage;
 use crate::access::records::witnesses::{SupportingImports, imports_supporting_id};
 use crate::apply::access::{access_of, edit_id};
@@ -29,8 +29,6 @@ use crate::legacy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Row as _, Rows, State, StateError};
-use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
-use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

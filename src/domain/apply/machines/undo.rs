@@ -5,6 +5,10 @@
 //! name or the source id that the key came by. Such a key stays where it is, and becomes disputed. A key also becomes
 //! disputed if its computer depends on imports that are no longer remembered, because those may be undone too.
 
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+
 use super::{erase, freed_names, guesses, life, machine, sources};
 use crate::access::approvals::need::requires_approval;
 use crate::access::records::guesses::Guess;
@@ -22,14 +26,12 @@ use crate::command::Reply;
 use crate::command::filing::KeyPlace;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
-use crate::keys::{KeyOrigin, KeyRecord, KeyState};
+use crate::keys::{KeyOrigin, KeyRecord};
 use crate::legacy;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::salvage::Subject;
 use crate::state::{State, StateError};
-use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
-use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

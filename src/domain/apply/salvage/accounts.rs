@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
+
 use super::people::revoke;
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::people::accounts::{AccessFinder, ENDED_ACCOUNTS_MAX};
@@ -14,7 +16,6 @@ use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::salvage::Cost;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
 
 /// A salvaged mark of a disabled account, with the people and names in the cluster that it applies to.
 pub(super) struct DisabledAccount<'a> {

@@ -1,6 +1,8 @@
 //! Salvages the ends of assignments. Since the change was lost, imports or devices may have replaced an assignment, or
 //! created it again.
 
+use strongroom_values::ids::{MachineId, Timestamp, UserName};
+
 use super::machines::find_machine;
 use crate::access::MachineAccess;
 use crate::access::approvals::need::ApprovalPatterns;
@@ -11,7 +13,6 @@ use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::control::need;
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, Timestamp, UserName};
 
 /// The edit that unassigns a leaver again, if the computer was reassigned to them while the release of their name was
 /// lost. `ended` is the leaver's assignment in the source of the salvage. Releases are salvaged before assignments.

@@ -1,5 +1,8 @@
 //! Applies [lost changes](crate::salvage), each through the code of the command that originally made it.
 
+use strongroom_values::ids::{Invalid, is_plain};
+use strongroom_values::refusal::Refusal;
+
 use super::accounts::{DisabledAccount, end_certificates};
 use super::{assignments, devices, machines, misfiled, past, people, policy, renames};
 use crate::access::credentials::revocation::ListRecord;
@@ -26,8 +29,6 @@ use crate::salvage::{
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{Invalid, is_plain};
-use crate::values::refusal::Refusal;
 
 /// Applies `changes`. The outcome is [`SalvageOutcome::Differs`] for a change that a person must still repeat.
 pub(in crate::apply) fn apply<S: State>(

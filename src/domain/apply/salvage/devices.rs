@@ -4,6 +4,7 @@
 //! before its users get a key, even if an officer had named it.
 
 use data_encoding::HEXLOWER;
+use strongroom_values::ids::{DeviceId, EnrolmentKeyId, MachineId, Timestamp};
 
 use super::machines;
 use crate::access::credentials::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
@@ -16,7 +17,6 @@ use crate::audit::AuditEvent;
 use crate::reports::lookup;
 use crate::salvage::Cost;
 use crate::state::{Row as _, State, StateError};
-use crate::values::ids::{DeviceId, EnrolmentKeyId, MachineId, Timestamp};
 
 /// Stores `device`, which the source had at the time `at`, alongside any other devices with the same name.
 pub(super) fn enrol<S: State>(

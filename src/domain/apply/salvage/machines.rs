@@ -3,6 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::Fingerprint;
+
 use crate::access::MachineAccess;
 use crate::access::names::{find_by_name, resolve};
 use crate::access::records::key_past::KeyPast;
@@ -16,14 +20,12 @@ use crate::apply::{ApplyContext, ApplyError, check_reason};
 use crate::audit::AuditEvent;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Change, LostChange, Subject};
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
-use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp};
-use crate::values::sealed::Fingerprint;
 
 /// The computer that `name` resolves to.
 pub(super) fn find_machine<S: State>(

@@ -4,6 +4,8 @@
 //! PC-2 then makes PC-1 look renamed. That record now holds two computers, as if a rename back had been
 //! [lost](crate::access::records::renames).
 
+use strongroom_values::ids::{MachineId, Timestamp};
+
 use super::machines::{await_move, machines_once_called};
 use crate::access::computer::Computer;
 use crate::access::names::is_same_id;
@@ -16,7 +18,6 @@ use crate::policy::Domains;
 use crate::reports::lookup;
 use crate::salvage::Misfiled;
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, Timestamp};
 
 /// Marks the records that were wrongly renamed after the time `at` as in doubt. Returns whether there are any.
 pub(super) fn apply<S: State>(

@@ -28,6 +28,12 @@ mod people;
 mod policy;
 mod renames;
 
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
+use strongroom_values::sealed;
+use strongroom_values::sealed::Fingerprint;
+
 use super::access::AccessEdit;
 use super::keys::{capacity, copies, escrow, refile, rotation};
 use super::machines::{holds, machine};
@@ -38,12 +44,12 @@ use crate::access::names::domain_by;
 use crate::access::records::assignments::Assignment;
 use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
 use crate::apply::machines::imports::claim_salvaged;
-use crate::audit::AuditEvent;
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::cluster::KeyringRecord;
 use crate::command::{Reply, SalvageOutcome, SalvagedKey};
 use crate::keys::sources::SecretRecord;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, MachineKey};
-use crate::latest::{AddedAction, AuditRecord};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey};
+use crate::latest::AddedAction;
 use crate::legacy;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::policy::Operation;
@@ -52,25 +58,9 @@ use crate::salvage::{AwaitedPast, Cost, Decision, HandedOver, LastEnding, LastEr
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
-use crate::values::digest::Canonical;
-use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
-use crate::values::sealed::{self, Fingerprint};
 
-/// The maximum number of keys in one command.
-pub const SALVAGED_PER_ENTRY_MAX: usize = 64;
 /// The maximum number of sealed bytes in one command, as for [many escrows](super::ESCROWS_PER_ENTRY_MAX_BYTES).
 pub const SALVAGED_PER_ENTRY_MAX_BYTES: usize = super::ESCROWS_PER_ENTRY_MAX_BYTES;
-
-/// The domain separation label for [`KeyId::beside`]. Every node that offers the same key must derive the same ID.
-const BESIDE_LABEL: &str = "strongroom salvaged key id v1";
-
-impl KeyId {
-    /// The alternative ID for a salvaged secret whose own ID is taken by another secret.
-    #[must_use]
-    pub fn beside(self, fingerprint: &Fingerprint) -> Self {
-        Self::derived(&Canonical::new(BESIDE_LABEL).bytes(self.0.as_bytes()).bytes(&fingerprint.0).sha256())
-    }
-}
 
 impl SalvagedKey {
     /// `key` with its history from `rows`, where it was found.

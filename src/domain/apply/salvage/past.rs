@@ -1,6 +1,9 @@
 //! Stores the [users](crate::access::updates::salvage::lost_users) that a computer had only in the source of a salvage. A computer that
 //! the cluster lacks is stored too, so that its lost revocations still apply when an import or a device brings it back.
 
+use strongroom_values::ids::{MachineId, Timestamp, UserName};
+use strongroom_values::limits::{TEXT_MAX_BYTES, check_text};
+
 use super::machines::find_machine;
 use super::people::machines_of;
 use crate::access::computer::Computer;
@@ -14,10 +17,8 @@ use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::machines::MachineRecord;
-use crate::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
 use crate::salvage::{Cost, MachinePast, Subject};
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, Timestamp, UserName};
 
 /// This many users take about 1 KiB, and count as one record of the quota.
 const USERS_PER_RECORD: usize = 10;

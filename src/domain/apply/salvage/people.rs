@@ -1,5 +1,9 @@
 //! Salvages revocations of people and nodes. Each spares access that was granted after it.
 
+use strongroom_values::ids::{
+    ClusterId, DeviceId, Identity, NodeId, RequestId, Timestamp, UserName, person_of,
+};
+
 use crate::access::MachineAccess;
 use crate::access::credentials::invitations::{
     INVITATIONS_MAX, InvitationRecord, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord, is_meant,
@@ -21,8 +25,6 @@ use crate::reports::lookup;
 use crate::salvage::Cost;
 use crate::state::rows::number_key;
 use crate::state::{Row as _, State, StateError};
-use crate::values::ids::person_of;
-use crate::values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Timestamp, UserName};
 
 /// Revokes the access that `name` had at the time `at`, and any access that they have obtained with it since.
 pub(super) fn revoke<S: State>(

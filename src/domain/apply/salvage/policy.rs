@@ -1,6 +1,9 @@
 //! Salvages a lost policy. Only its restrictions are applied. The rest would give access, so an officer must set it
 //! again.
 
+use strongroom_values::ids::{Role, Timestamp};
+use strongroom_values::refusal::Refusal;
+
 use crate::access::approvals;
 use crate::apply::access::policy;
 use crate::apply::{ApplyContext, ApplyError};
@@ -8,8 +11,6 @@ use crate::latest::{CompliancePolicy, Policy};
 use crate::policy::PolicyRecord;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{Role, Timestamp};
-use crate::values::refusal::Refusal;
 
 /// Whether the policy `lost`, which was set at the time `at`, is later than the one in force, and differs from it.
 pub(super) fn is_lost<S: State>(

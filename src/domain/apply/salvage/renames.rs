@@ -1,6 +1,8 @@
 //! Stores a [lost rename](crate::access::records::renames) on the record that had the old ID at the time, whatever that
 //! record is called now. The record is then *in doubt*: it may hold two computers.
 
+use strongroom_values::ids::{KeyId, MachineId, Timestamp};
+
 use super::machines::{find_machine, machines_once_called};
 use crate::access::computer::Computer;
 use crate::access::matching::sources::renames_of;
@@ -15,7 +17,6 @@ use crate::machines::MachineRecord;
 use crate::policy::Domains;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{KeyId, MachineId, Timestamp};
 
 /// Stores `lost` on the computer that matches `first_seen` or has one of the `keys`. Returns whether anything changed.
 pub(super) fn note<S: State>(

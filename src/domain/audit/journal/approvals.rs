@@ -8,12 +8,13 @@
 //! A request ends when it goes on record. The quorum does not know the approval, and the caller has to ask
 //! anew. So no approval can be used on both sides of a partition.
 
+use strongroom_values::ids::{RequestId, Timestamp};
+
 use super::many::is_marked;
 use super::{DegradedAsk, DegradedDecision, JournalEntry, JournalEvent};
 use crate::access::approvals::reveal::Approval;
 use crate::audit::lookup;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{RequestId, Timestamp};
 
 impl DegradedAsk {
     /// The form that the request has under a quorum.

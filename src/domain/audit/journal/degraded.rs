@@ -3,6 +3,9 @@
 //! They are those of apply. The node applies them to its replica and to the journal entries that are not on
 //! record there.
 
+use strongroom_values::ids::{Identity, LogPosition, MachineId, RequestId, Timestamp};
+use strongroom_values::refusal::Refusal;
+
 use super::approvals::{asked_for, open_approvals, open_requests};
 use super::many::{HeldLists, is_marked};
 use super::{DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge};
@@ -17,10 +20,7 @@ use crate::access::records::denial::Denial;
 use crate::access::{self};
 use crate::audit::lookup;
 use crate::policy::document::{Policy, WithoutQuorum};
-pub use crate::released::disclosure::{Circumstances, decide_approval, decide_reveal};
-use crate::state::{LogPosition, Rows, StateError, features};
-use crate::values::ids::{Identity, MachineId, RequestId, Timestamp};
-use crate::values::refusal::Refusal;
+use crate::state::{Rows, StateError, features};
 use crate::{cluster, policy};
 
 /// Most requests for approval that one person can have in a journal. This leaves space for others.

@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::{Identity, Invalid, KeyId, MachineId, RequestId, Timestamp};
 use uuid::Uuid;
 
 use super::approvals::{asked_for, open_requests};
@@ -19,8 +21,6 @@ use crate::access::approvals::many::{self, AskMany, ManyRequest, RevealMany};
 use crate::access::approvals::request::{Request, RequestedAction};
 use crate::access::disclosure::{REPEAT_MAX_MS, RevealRequest};
 use crate::state::{Rows, StateError};
-use crate::values::digest::Canonical;
-use crate::values::ids::{Identity, Invalid, KeyId, MachineId, RequestId, Timestamp};
 
 /// Most keys of such requests that wait in a journal, and most machines of a list.
 pub const JOURNALLED_MAX: usize = 20_000;

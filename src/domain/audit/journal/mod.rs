@@ -13,43 +13,19 @@ pub mod degraded;
 pub mod many;
 
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::{
+    Identity, JournalPlace, KeyId, LogPosition, MachineId, RequestId, Timestamp, UserName,
+};
+use strongroom_values::refusal::Refusal;
 
 use crate::access::credentials::source::Source;
-use crate::state::LogPosition;
 use crate::state::rows::{joined, row};
-use crate::values::digest::Canonical;
-use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
-use crate::values::refusal::Refusal;
 
 /// Names what is hashed and the version of its layout.
 const ENTRY_LABEL: &str = "strongroom journal entry v1";
 /// Longest refusal in an entry, in bytes: ours are far shorter.
 pub const REFUSAL_MAX_BYTES: usize = 1_000;
-
-/// The place of an entry: its journal and its number there.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct JournalPlace {
-    /// The id of the journal, drawn when it was begun. Each data directory has its own.
-    pub journal: Uuid,
-    /// Counts from 1 without gaps.
-    pub sequence: u64,
-}
-
-impl JournalPlace {
-    /// Its row key.
-    pub fn row_key(&self) -> Vec<u8> {
-        let mut key = self.journal.as_bytes().to_vec();
-        key.extend_from_slice(&self.sequence.to_be_bytes());
-        key
-    }
-}
-
-impl std::fmt::Display for JournalPlace {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} of journal {}", self.sequence, self.journal)
-    }
-}
 
 /// One link of a node's journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -234,10 +210,8 @@ impl JournalEvent {
     }
 }
 
-// Journal entries and audit records both hash these three.
-
 impl DegradedReveal {
-    pub(crate) fn hashed_into(&self, canonical: Canonical) -> Canonical {
+    fn hashed_into(&self, canonical: Canonical) -> Canonical {
         let Self { request, at, by, source, key_id, machine, user, reason, denied, approval, knowledge } =
             self;
         let canonical = hash_call(canonical, *request, *at, by, source)
@@ -256,7 +230,7 @@ impl DegradedReveal {
 }
 
 impl DegradedAsk {
-    pub(crate) fn hashed_into(&self, canonical: Canonical) -> Canonical {
+    fn hashed_into(&self, canonical: Canonical) -> Canonical {
         let Self { request, at, by, source, approval, key_id, machine, user, reason, expires_at, knowledge } =
             self;
         let canonical = hash_call(canonical, *request, *at, by, source)
@@ -271,7 +245,7 @@ impl DegradedAsk {
 }
 
 impl DegradedDecision {
-    pub(crate) fn hashed_into(&self, canonical: Canonical) -> Canonical {
+    fn hashed_into(&self, canonical: Canonical) -> Canonical {
         let Self { request, at, by, source, approval, key_id, asked_by, granted, denied, knowledge } = self;
         let canonical = hash_call(canonical, *request, *at, by, source)
             .uuid(approval.0)

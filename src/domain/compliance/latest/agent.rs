@@ -1,46 +1,13 @@
 //! What the cluster and our own agents tell each other, beside the released requirements and reports.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Invalid, Timestamp};
+use strongroom_values::limits::{check_length, check_text};
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::{json, named};
 
-use crate::compliance;
 use crate::machines::reported::DeviceError;
-use crate::machines::reported::facts::{ERROR_TEXT_MAX_BYTES, check_length, check_text};
-use crate::values::ids::{Invalid, Timestamp};
-use crate::values::json;
-use crate::values::named::named;
-use crate::values::secrets::check_is_none;
-
-/// What agents may change on their machines. Each value allows all that the one before it does.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum MayChange {
-    /// They escrow what they find, and report what they would do.
-    Nothing,
-    /// They also add and replace recovery keys, and give a user the usual way in again after a recovery.
-    Passwords,
-    /// They also make the machine comply.
-    Everything,
-}
-
-impl MayChange {
-    /// What a caller says who understands the setting, and knows no value of it.
-    pub const UNSET: &str = "unset";
-}
-
-named!(MayChange, "may_change":
-    Nothing = "nothing",
-    Passwords = "passwords",
-    Everything = "everything",
-);
-
-/// The requirements for one machine.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Requirements {
-    /// Those that agents of 0.2.0 get too.
-    pub released: compliance::Requirements,
-    /// If it is set, it overrules `enforce`, MBAM's policy and the agent's own settings.
-    pub may_change: Option<MayChange>,
-}
+use crate::machines::reported::facts::ERROR_TEXT_MAX_BYTES;
 
 /// What an agent says of its own work, beside the report on its machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,13 +1,13 @@
 //! What the cluster remembers of the agent of one machine, and of the recoveries that may be its fault.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{DeviceId, KeyId, MachineId, Timestamp};
+use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
 use super::AgentReport;
 use crate::keys::KeyRecord;
 use crate::machines::reported::MachineReport;
 use crate::state::growth::AddedRow;
-use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp};
-use crate::values::tally::{DAY_MS, HOUR_MS};
 
 /// A recovery is unusual this long after a change or another recovery. The finding then lasts as long.
 const UNUSUAL_FOR_MS: u64 = 7 * DAY_MS;

@@ -5,8 +5,10 @@ mod agent_record;
 mod mode;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::Invalid;
+use strongroom_values::requirements::MayChange;
 
-pub use self::agent::{AgentReport, HardwareTest, MayChange, Requirements, SecureBootBinding};
+pub use self::agent::{AgentReport, HardwareTest, SecureBootBinding};
 pub(crate) use self::agent_record::Noted;
 pub use self::agent_record::{AgentRecord, Doubt, OtherReport, Recovery, RecoveryCause};
 pub use self::mode::{AgentMode, ModeDecision, ModeSubject};
@@ -18,7 +20,6 @@ use crate::policy::{self, document};
 use crate::state::features::FeatureLevel;
 use crate::state::growth::{AddedSettings, Document, WithSettings};
 use crate::state::{Rows, StateError};
-use crate::values::ids::Invalid;
 
 /// The compliance policy.
 pub type CompliancePolicy = WithSettings<compliance::CompliancePolicy, ComplianceSettings>;

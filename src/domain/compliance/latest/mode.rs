@@ -5,21 +5,22 @@
 
 use std::collections::BTreeSet;
 
-use super::{CompliancePolicy, MayChange};
-use crate::access::names::real_domain;
+use strongroom_values::ids::{MachineId, real_domain};
+use strongroom_values::named;
+use strongroom_values::requirements::{DriveSetting, MayChange};
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::typed::letters;
+use strongroom_values::words::{MachineType, Protection, VolumeKind};
+
+use super::CompliancePolicy;
 use crate::access::{self, MachineAccess};
 use crate::compliance::groups::{GroupSettings, deciding_group};
-use crate::compliance::policy::{DriveSetting, asks_for_pin};
+use crate::compliance::policy::asks_for_pin;
 use crate::keys::rotation::{MachineKeyState, recent_keys_of};
 use crate::machines::inventory::InventoryRecord;
-use crate::machines::reported::words::{MachineType, Protection, VolumeKind};
 use crate::machines::reported::{ComplianceRecord, MachineReport, VolumeState};
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
-use crate::values::named::named;
-use crate::values::secrets::SecretKind;
-use crate::values::typed::letters;
 use crate::{compliance, machines};
 
 const NO_DRIVES: DriveSetting<bool> = DriveSetting { os: false, fixed: false, removable: false };
@@ -153,14 +154,6 @@ impl ModeDecision {
                 .volumes
                 .iter()
                 .any(|volume| volume.protection == Protection::Off && is_added(volume.kind))
-    }
-}
-
-impl super::Requirements {
-    /// Requires no drive to be encrypted. `may_change` stays, so that keys are rotated, and an administrator can still order
-    /// an encryption, as a task sequence does.
-    pub fn postpone_encryption(&mut self) {
-        (self.released.enforce, self.released.required) = (false, NO_DRIVES);
     }
 }
 

@@ -7,8 +7,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, de};
-
-use crate::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
 
 /// Declares the codes with their texts.
 macro_rules! codes {

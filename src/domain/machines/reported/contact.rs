@@ -5,12 +5,12 @@
 //! once, so that its state is not read and written each time.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{MachineId, Timestamp};
 
 use super::facts::MachineReport;
 use super::history::{ComplianceChange, Moment, ReportTime};
 use super::record::{Merged, credible_time};
 use crate::state::rows::row;
-use crate::values::ids::{MachineId, Timestamp};
 
 /// Most confirmations that wait.
 pub const CONFIRMATIONS_MAX: usize = 8;

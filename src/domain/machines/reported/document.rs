@@ -3,15 +3,15 @@
 //! in their own way are rewritten here, before the report is read.
 
 use serde_json::{Map, Value};
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::json;
+use strongroom_values::limits::{TEXT_MAX_BYTES, check_text};
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::times::DateOrder;
+use strongroom_values::typed::letters;
+use strongroom_values::words::TpmState;
 
 use super::MachineReport;
-use super::facts::{TEXT_MAX_BYTES, check_text};
-use super::words::TpmState;
-use crate::values::ids::{Invalid, MachineId};
-use crate::values::json;
-use crate::values::secrets::check_is_none;
-use crate::values::times::DateOrder;
-use crate::values::typed::letters;
 
 const MACHINE: &str = "machine";
 const SERIAL: &str = "serial";

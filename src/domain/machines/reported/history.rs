@@ -24,13 +24,13 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::tally::DAY_MS;
 
 use super::facts::VOLUMES_MAX;
 use super::state::{MachineState, VOLUME_STATE_MAX_BYTES};
 use crate::state::rows::{joined, row, terminated};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, Timestamp};
-use crate::values::tally::DAY_MS;
 
 /// Most runs of a machine. A laptop changes its state some ten times a year.
 pub const CHANGES_MAX: usize = 128;
@@ -428,8 +428,9 @@ row!(HistoryIndex, HistoryIndex, |index| index.machine.row_key(), of machine);
 
 #[cfg(test)]
 mod tests {
+    use strongroom_values::words::Enforcement;
+
     use super::*;
-    use crate::machines::reported::words::Enforcement;
     use crate::state::memory::Memory;
 
     fn state(error: u32) -> MachineState {

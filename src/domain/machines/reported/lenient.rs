@@ -8,9 +8,8 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-
-use crate::values::ids::{LOCAL_DOMAIN, UserName};
-use crate::values::json::fault;
+use strongroom_values::ids::{LOCAL_DOMAIN, UserName};
+use strongroom_values::json::fault;
 
 /// Reads `null` as the default.
 pub(super) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(

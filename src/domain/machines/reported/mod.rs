@@ -24,7 +24,6 @@ mod lenient;
 pub mod record;
 pub mod state;
 pub mod state_at;
-pub mod words;
 
 pub use self::codes::Code;
 pub use self::contact::{LastContact, LastReport};

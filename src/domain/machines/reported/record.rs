@@ -8,13 +8,13 @@
 use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{MachineId, Timestamp, UserName};
 
 use super::contact::LastReport;
 use super::facts::MachineReport;
 use super::history::{ComplianceHistory, Moment, ReportTime};
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, Timestamp, UserName};
 
 /// How far a device's clock may be ahead of the cluster's, in milliseconds, before its time is not believed.
 pub const CLOCK_AHEAD_MAX_MS: u64 = 10 * 60 * 1_000;

@@ -2,12 +2,12 @@
 //! progress of an encryption, labels and versions are not part of it.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::{KeyId, VOLUME_ID_MAX_BYTES, VolumeId};
+use strongroom_values::words::{Cipher, Conversion, Enforcement, Protection, Protector, VolumeKind};
 
 use super::codes::Code;
 use super::facts::{PROTECTORS_MAX, REASONS_MAX, RECOVERY_KEYS_MAX};
-use super::words::{Cipher, Conversion, Enforcement, Protection, Protector, VolumeKind};
-use crate::values::digest::Canonical;
-use crate::values::ids::{KeyId, VOLUME_ID_MAX_BYTES, VolumeId};
 
 /// Separates this hash from others. It has the version of the layout.
 const STATE_LABEL: &str = "strongroom compliance state v1";

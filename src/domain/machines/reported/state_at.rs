@@ -4,11 +4,12 @@
 //! brings its reports later. But whoever has the laptop by then can let it report anything. So
 //! [`StateAt::told_later`] says whether all of these reports came too late.
 
+use strongroom_values::ids::Timestamp;
+
 use super::contact::LastContact;
 use super::history::{ComplianceChange, around, as_of, is_too_old};
 use super::record::ComplianceRecord;
 use super::state::MachineState;
-use crate::values::ids::Timestamp;
 
 /// The state of a machine at a time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -5,13 +5,13 @@ use std::sync::LazyLock;
 
 use hashbrown::HashMap;
 use smol_str::SmolStr;
+use strongroom_values::words::Status;
 
 use super::KeptCensus;
 use super::entry::{IDENTITY, TextKind, cells};
 use super::list::COUNTED_SEGMENTS_MAX;
 use super::segment::Segment;
 use super::select::Selection;
-use crate::compliance::Status;
 use crate::reports::enterprise::DETAILS;
 use crate::reports::search::term::fold;
 

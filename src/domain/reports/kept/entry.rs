@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::io::Write as _;
 
+use strongroom_values::ids::Timestamp;
+use strongroom_values::tally::DAY_MS;
+
 use super::mark::Mark;
 use super::recheck_times::recheck_times;
 use crate::compliance::CompliancePolicy;
@@ -13,11 +16,8 @@ use crate::reports::census::TREND_WEEKS;
 use crate::reports::enterprise::{DETAILS, details_row};
 use crate::reports::findings::{FINDINGS, findings};
 use crate::reports::judged::{JudgedMachine, description};
-use crate::reports::latest::{Bundle, Condition};
 use crate::reports::search::names::search_lines;
-use crate::reports::{Cell, Column, MachineQuery, migration};
-use crate::values::ids::Timestamp;
-use crate::values::tally::DAY_MS;
+use crate::reports::{Bundle, Cell, Column, Condition, MachineQuery, migration};
 
 /// A day in UTC, counted from 1970.
 pub(super) type Day = u32;

@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use strongroom_values::ids::{LogPosition, Timestamp};
+
 use super::entry::{NewEntry, Rules};
 use super::{ChangedRows, KeptCensus};
 use crate::keys::KeyRecord;
 use crate::machines::MachineRecord;
-use crate::reports::latest::Bundle;
-use crate::reports::{MachineQuery, lookup};
-use crate::state::{LogPosition, Rows, StateError};
-use crate::values::ids::Timestamp;
+use crate::reports::{Bundle, MachineQuery, lookup};
+use crate::state::{Rows, StateError};
 
 /// Most machines that one step reads for each purpose: some milliseconds.
 pub const STEP_MACHINES: usize = 128;
@@ -135,7 +135,7 @@ impl CensusKeeper {
     }
 
     /// Takes the next [`STEP_MACHINES`] machines of the pass, or fewer at its end. Returns whether it should go on.
-    pub fn take_machines(&mut self, bundles: &[Bundle]) -> bool {
+    pub fn take_from_pass(&mut self, bundles: &[Bundle]) -> bool {
         if self.recount == Recount::ByPass {
             self.count_next(bundles, bundles.len() < STEP_MACHINES);
         }

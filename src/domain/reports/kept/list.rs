@@ -5,10 +5,11 @@
 
 use std::cmp::Ordering;
 
+use strongroom_values::ids::MachineId;
+
 use super::entry::identity_cells;
 use super::select::{Selection, admits};
 use crate::reports::census::{LineOrder, name_key};
-use crate::values::ids::MachineId;
 
 /// Most segments that are unpacked only to count the machines that pass a filter on names: some 50,000 machines.
 pub(super) const COUNTED_SEGMENTS_MAX: usize = 800;

@@ -2,15 +2,17 @@
 //! of one number.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
-use crate::compliance::{ReasonKind, Status, Verdict};
+use crate::compliance::Verdict;
 use crate::reports::census::BY_URGENCY;
-use crate::reports::latest::{Condition, FindingKind};
-use crate::reports::{MachineFilter, MigrationStage};
+use crate::reports::{Condition, MachineFilter, MigrationStage};
 
-const FIRST_STATUS: usize = BY_URGENCY.len();
+/// The findings that have the lowest bits: all but the two that lead [`BY_URGENCY`].
+const LOW_FINDINGS: &[FindingKind] = BY_URGENCY.split_at(2).1;
+const FIRST_STATUS: usize = LOW_FINDINGS.len();
 const FIRST_REASON: usize = FIRST_STATUS + Status::ALL.len();
-/// The added findings follow the released bits, so that a census which 0.2.0 has saved keeps its meaning. No past day has one.
+/// These two findings have high bits, so that a census which 0.2.0 has saved keeps its meaning. No past day has one.
 const UNUSUAL_RECOVERY: u64 = 1 << (u32::BITS - 1);
 const DEVICE_REFUSED: u64 = UNUSUAL_RECOVERY << 1;
 /// The first of the bits for the stage of a migration. No past day has one either.
@@ -20,7 +22,7 @@ const FIRST_CONDITION: u64 = FIRST_STAGE << MigrationStage::ALL.len();
 const ANY_STATUS: u64 = ((1 << Status::ALL.len()) - 1) << FIRST_STATUS;
 const _: () = assert!(FIRST_REASON + ReasonKind::ALL.len() < u32::BITS as usize);
 
-/// The lowest bits are the released findings, the most urgent first. The default is the mark of a machine that does not count.
+/// The lowest bits are the [`LOW_FINDINGS`], the most urgent first. The default is the mark of a machine that does not count.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::reports) struct Mark(pub u64);
 
@@ -91,20 +93,20 @@ impl Mark {
 pub(super) struct MarkFilter([u64; 3]);
 
 impl MarkFilter {
-    pub fn of(filter: &MachineFilter, findings: &[FindingKind]) -> Self {
-        Self::or_any(filter, findings, ANY_STATUS)
+    pub fn of(filter: &MachineFilter) -> Self {
+        Self::or_any(filter, ANY_STATUS)
     }
 
     /// As [`MarkFilter::of`], but retired machines pass if nothing is asked of the marks.
-    pub fn with_retired(filter: &MachineFilter, findings: &[FindingKind]) -> Self {
-        Self::or_any(filter, findings, ANY_STATUS | condition_bit(Condition::Retired))
+    pub fn with_retired(filter: &MachineFilter) -> Self {
+        Self::or_any(filter, ANY_STATUS | condition_bit(Condition::Retired))
     }
 
     /// `default` has the bits that pass an empty condition.
-    fn or_any(filter: &MachineFilter, findings: &[FindingKind], default: u64) -> Self {
+    fn or_any(filter: &MachineFilter, default: u64) -> Self {
         let conditions = [
             any(filter.statuses.iter().copied().map(status_bit)),
-            any(findings.iter().copied().map(finding_bit)),
+            any(filter.findings.iter().copied().map(finding_bit)),
             any(filter.reasons.iter().copied().map(reason_bit)),
         ];
         Self(conditions.map(|bits| if bits == 0 { default } else { bits }))
@@ -121,9 +123,9 @@ fn any(bits: impl Iterator<Item = u64>) -> u64 {
 
 fn finding_bit(kind: FindingKind) -> u64 {
     match kind {
-        FindingKind::Released(kind) => 1 << BY_URGENCY.iter().take_while(|other| **other != kind).count(),
         FindingKind::UnusualRecovery => UNUSUAL_RECOVERY,
         FindingKind::DeviceRefused => DEVICE_REFUSED,
+        kind => 1 << LOW_FINDINGS.iter().take_while(|other| **other != kind).count(),
     }
 }
 

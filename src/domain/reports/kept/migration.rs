@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_values::ids::MachineId;
+
 use super::mark::Mark;
 use super::select::Selection;
 use crate::reports::MigrationStage;
-use crate::values::ids::MachineId;
 
 impl Selection<'_> {
     /// The number of the scope's machines at each stage that has any.

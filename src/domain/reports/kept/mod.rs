@@ -37,6 +37,7 @@ use std::sync::Arc;
 
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{LogPosition, Timestamp};
 
 use self::bloom::{substring_bits, whole_name_bits};
 pub use self::changes::ChangedRows;
@@ -51,14 +52,13 @@ use self::totals::Totals;
 pub use self::totals::{COMBINATIONS_MAX, Figures};
 use super::MachineQuery;
 use super::census::TREND_WEEKS;
-use super::latest::{Bundle, Condition};
 use super::search::term::{Field, Needle};
 use crate::compliance::CompliancePolicy;
 use crate::machines::lookup::{changes_until, last_contact};
 use crate::machines::reported::StateAt;
 use crate::policy::document::Policy;
-use crate::state::{LogPosition, Rows, StateError};
-use crate::values::ids::Timestamp;
+use crate::reports::{Bundle, Condition};
+use crate::state::{Rows, StateError};
 
 /// Most machines in a segment. A change packs the changed columns of its segment again.
 const SEGMENT_MACHINES_MAX: usize = 128;
@@ -93,7 +93,7 @@ impl KeptCensus {
     ///
     /// # Errors
     /// The first error of `bundles`.
-    pub fn count_machines<E>(
+    pub fn count<E>(
         mut bundles: impl Iterator<Item = Result<Bundle, E>>,
         query: &MachineQuery,
         policy: CompliancePolicy,

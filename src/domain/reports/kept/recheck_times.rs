@@ -3,18 +3,19 @@
 //! Every comparison with the time in [`JudgedMachine`](crate::reports::judged::JudgedMachine) needs a line here,
 //! whether it concerns the present or the past. An unnecessary time only costs one more verdict.
 
+use strongroom_values::ids::Timestamp;
+use strongroom_values::tally::DAY_MS;
+
 use crate::access::computer::keys::counts_as_clone_until;
 use crate::compliance::latest::AgentRecord;
 use crate::compliance::{CompliancePolicy, Exemption};
 use crate::machines::reported::ComplianceChange;
-use crate::reports::{Bundle, latest};
-use crate::values::ids::Timestamp;
-use crate::values::tally::DAY_MS;
+use crate::reports::Bundle;
 
 /// The times, in any order. `policy` is that of the machine's group.
-pub(super) fn recheck_times(bundle: &latest::Bundle, policy: &CompliancePolicy) -> Vec<Timestamp> {
-    let latest::Bundle { released, agent } = bundle;
-    let Bundle { machine, access, contact, inventory: _, compliance, exemption, keys, changes } = released;
+pub(super) fn recheck_times(bundle: &Bundle, policy: &CompliancePolicy) -> Vec<Timestamp> {
+    let Bundle { machine, access, contact, inventory: _, compliance, exemption, keys, changes, agent } =
+        bundle;
     let after = |at: Timestamp, days: u32| Timestamp(at.0.saturating_add(u64::from(days) * DAY_MS));
     let longer_than = |at: Timestamp, days: u32| Timestamp(after(at, days).0.saturating_add(1));
     let stale = |at| longer_than(at, policy.stale_days);

@@ -7,14 +7,12 @@ use super::entry::{OTHER_NAMES, RowJoiner, TextKind, identity_cells};
 use super::segment::{Packed, Segment};
 use super::select::{admits, parsed};
 use crate::access::credentials::scope::Scope;
-use crate::reports::latest::FindingKind;
 use crate::reports::{MachineQuery, ReportKind};
 
 /// The rows of a report. They hold only the columns that are still to be read. If they held the census, a slow reader
 /// would keep an outdated copy of it in memory.
 pub struct KeptRows {
     query: MachineQuery,
-    findings: Vec<FindingKind>,
     /// For each segment: which machines may pass the filter, their identity cells, and their other cells.
     parts: Vec<(Vec<bool>, [Packed; 2])>,
 }
@@ -25,14 +23,9 @@ impl KeptCensus {
         matches!(kind, ReportKind::Enterprise | ReportKind::EnterpriseDetails | ReportKind::Findings)
     }
 
-    /// The rows of the details, or of the findings. It selects by `findings`, and not by those of the filter.
-    pub fn rows_with_findings(
-        &self,
-        scope: &Scope,
-        query: &MachineQuery,
-        findings: &[FindingKind],
-    ) -> KeptRows {
-        let selection = self.select(None, scope, &query.filter).with_findings(findings);
+    /// The rows of the details, or of the findings.
+    pub fn rows(&self, scope: &Scope, query: &MachineQuery) -> KeptRows {
+        let selection = self.select(None, scope, &query.filter);
         let kind = if query.kind == ReportKind::Findings { TextKind::Findings } else { TextKind::Details };
         let part = |(place, segment): (usize, &Segment)| {
             let admitted: Vec<bool> = selection.admitted(place).collect();
@@ -40,11 +33,7 @@ impl KeptCensus {
                 .contains(&true)
                 .then(|| (admitted, [TextKind::Identity, kind].map(|kind| segment.packed(kind).clone())))
         };
-        KeptRows {
-            query: query.clone(),
-            findings: findings.to_vec(),
-            parts: selection.segments().filter_map(part).collect(),
-        }
+        KeptRows { query: query.clone(), parts: selection.segments().filter_map(part).collect() }
     }
 }
 
@@ -54,8 +43,8 @@ impl KeptRows {
     /// # Errors
     /// The first error of `take`.
     pub fn read<E>(self, mut take: impl FnMut(&[&str]) -> Result<ControlFlow<()>, E>) -> Result<(), E> {
-        let Self { query, findings, parts } = self;
-        let (columns, wanted) = (query.kind.columns(), &findings);
+        let Self { query, parts } = self;
+        let (columns, wanted) = (query.kind.columns(), &query.filter.findings);
         let (joiner, finding) =
             (RowJoiner::new(columns), query.kind.column("finding").ok().filter(|_| !wanted.is_empty()));
         for (admitted, packed) in parts {

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use lz4_flex::block;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::Timestamp;
 
 use super::bloom::{BloomFilter, substring_bits, whole_name_bits};
 use super::details::SegmentCounts;
 use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, identity_cells, past_marks};
 use super::mark::Mark;
 use crate::reports::census::{LineOrder, name_key};
-use crate::values::ids::Timestamp;
 
 /// A part of a census.
 #[derive(Debug, Clone, Serialize, Deserialize)]

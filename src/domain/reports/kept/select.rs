@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{Timestamp, UserName};
+
 use super::KeptCensus;
 use super::bloom::{substring_bits, whole_name_bits};
 use super::details::DetailFilter;
@@ -13,9 +15,8 @@ use super::segment::{Segment, Texts};
 use super::totals::Counts;
 use crate::access::credentials::scope::Scope;
 use crate::reports::enterprise::Overview;
-use crate::reports::latest::{Figures, FindingKind};
+use crate::reports::kept::Figures;
 use crate::reports::{Cell, MachineFilter};
-use crate::values::ids::{Timestamp, UserName};
 
 /// The machines of a scope at one time, and a filter on them.
 pub struct Selection<'a> {
@@ -59,7 +60,7 @@ impl KeptCensus {
             counts: OnceCell::new(),
             within: self.totals.within(scope),
             filter,
-            mark_filter: MarkFilter::of(filter, &filter.kinds()),
+            mark_filter: MarkFilter::of(filter),
             details: DetailFilter::default(),
             among: None,
             wanted_bits: whole
@@ -75,16 +76,10 @@ impl KeptCensus {
 }
 
 impl<'a> Selection<'a> {
-    /// Selects by these findings, and not by those of the filter.
+    /// Selects among the machines with these row keys. Retired ones are included.
     #[must_use]
-    pub fn with_findings(self, findings: &[FindingKind]) -> Self {
-        Self { mark_filter: MarkFilter::of(self.filter, findings), ..self }
-    }
-
-    /// As [`with_findings`](Self::with_findings), among the machines with these row keys. Retired ones are included.
-    #[must_use]
-    pub fn with_findings_among(self, findings: &[FindingKind], machines: &'a BTreeSet<Vec<u8>>) -> Self {
-        Self { mark_filter: MarkFilter::with_retired(self.filter, findings), among: Some(machines), ..self }
+    pub fn among(self, machines: &'a BTreeSet<Vec<u8>>) -> Self {
+        Self { mark_filter: MarkFilter::with_retired(self.filter), among: Some(machines), ..self }
     }
 
     /// Selects by these details too.

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::Timestamp;
+use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
 use super::KeptCensus;
 use super::entry::{Day, Entry, TextKind, day_of, past_marks};
 use super::mark::Mark;
 use super::select::Selection;
 use crate::access::credentials::scope::Scope;
-use crate::compliance::{FindingKind, ReasonKind, Status};
-use crate::reports::census::{TREND_WEEKS, UNPROTECTED};
-use crate::reports::{MachineQuery, latest};
-use crate::values::ids::Timestamp;
+use crate::reports::census::{BY_URGENCY, TREND_WEEKS, UNPROTECTED};
+use crate::reports::{Condition, MachineQuery};
 
 /// Most combinations of groups that are counted apart. The machines of further ones count only for the whole fleet.
 pub const COMBINATIONS_MAX: usize = 4_096;
@@ -52,18 +52,11 @@ impl Figures {
     pub fn total(&self) -> u64 {
         self.statuses.values().sum()
     }
-}
-
-impl latest::Figures {
-    /// The number of machines.
-    pub fn total(&self) -> u64 {
-        self.statuses.values().sum()
-    }
 
     pub(super) fn add(&mut self, mark: Mark, machines: u64) {
         let Some(status) = mark.status() else { return };
         *self.statuses.entry(status).or_default() += machines;
-        for kind in latest::FindingKind::by_urgency().filter(|kind| mark.has(*kind)) {
+        for kind in BY_URGENCY.into_iter().filter(|kind| mark.has(*kind)) {
             *self.findings.entry(kind).or_default() += machines;
         }
         for kind in UNPROTECTED.into_iter().filter(|kind| mark.fails_for(*kind)) {
@@ -134,15 +127,15 @@ impl KeptCensus {
 
 impl Selection<'_> {
     /// The figures of the scope. The filter does not apply.
-    pub fn all_figures(&self) -> latest::Figures {
-        let mut figures = latest::Figures::default();
+    pub fn figures(&self) -> Figures {
+        let mut figures = Figures::default();
         let own = self.counts().iter().filter(|((combination, _), _)| self.is_in_scope(*combination));
         own.for_each(|((_, mark), machines)| figures.add(*mark, machines.unsigned_abs()));
         figures
     }
 
     /// How many machines of the scope are in this condition; none in the past. The filter does not apply.
-    pub fn count_in(&self, condition: latest::Condition) -> u64 {
+    pub fn count_in(&self, condition: Condition) -> u64 {
         let own = self.counts().iter().filter(|((combination, _), _)| self.is_in_scope(*combination));
         own.filter(|((_, mark), _)| mark.has_condition(condition))
             .map(|(_, count)| count.unsigned_abs())
@@ -150,8 +143,8 @@ impl Selection<'_> {
     }
 
     /// The figures of each group in `scope` that has machines.
-    pub fn all_by_group(&self, scope: &Scope) -> BTreeMap<String, latest::Figures> {
-        let mut figures = BTreeMap::<_, latest::Figures>::new();
+    pub fn by_group(&self, scope: &Scope) -> BTreeMap<String, Figures> {
+        let mut figures = BTreeMap::<_, Figures>::new();
         for ((combination, mark), machines) in
             self.counts().iter().filter(|((_, mark), _)| mark.status().is_some())
         {

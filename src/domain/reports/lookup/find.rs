@@ -3,19 +3,21 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{Invalid, KeyId, LogPosition, MachineId, Role, Timestamp, UserName, VolumeId};
+use strongroom_values::key_state::KeyState;
+
 use super::user_filter::UserFilter;
 use crate::access::names;
 use crate::keys::lookup::FIND_ROWS_MAX;
 use crate::keys::prefix::KeyIdPrefix;
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::sources::KeySources;
-use crate::keys::{KeyHistory, KeyRecord, KeyState, MachineKey, OlderKey};
+use crate::keys::{KeyHistory, KeyRecord, MachineKey, OlderKey};
 use crate::machines::reported::record::CLOCK_AHEAD_MAX_MS;
 use crate::machines::reported::{ComplianceRecord, VolumeReport};
 use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::Domains;
-use crate::state::{LogPosition, Row, Rows, StateError};
-use crate::values::ids::{Invalid, KeyId, MachineId, Role, Timestamp, UserName, VolumeId};
+use crate::state::{Row, Rows, StateError};
 
 /// Most keys found, if no limit is given.
 pub const FIND_LIMIT_DEFAULT: usize = 100;

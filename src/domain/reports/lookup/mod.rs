@@ -8,7 +8,6 @@ pub use self::find::{
     FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_DEFAULT, FIND_LIMIT_MAX, FoundKey, FoundKeys, LookupError, Query, find,
     find_at, find_briefly, find_briefly_at,
 };
-
 pub use crate::access::lookup::{access, approval, approvals, denials, reveals, session_generation};
 pub use crate::audit::lookup::{
     AUDIT_PAGE_MAX, audit_expiry, audit_head_at, heads, is_displaced, is_put_back, reconciled,
@@ -23,5 +22,4 @@ pub use crate::machines::lookup::{
     user_domains,
 };
 pub use crate::policy::lookup::{policy, policy_record, policy_version};
-pub use crate::released::audit::audit;
 pub use crate::state::features::feature_level;

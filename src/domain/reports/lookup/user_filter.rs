@@ -1,6 +1,8 @@
 //! The part of a search that concerns people: it finds only keys that the named user may have, and the end user who
 //! asks.
 
+use strongroom_values::ids::{Timestamp, UserName};
+
 use super::Query;
 use crate::access::computer::facts::ComputerFacts;
 use crate::access::people::UserNames;
@@ -8,7 +10,6 @@ use crate::keys::rotation::MachineKeyState;
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Timestamp, UserName};
 
 pub(super) struct UserFilter {
     /// The names of the user in the query.

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_values::ids::Timestamp;
+use strongroom_values::typed::lower;
+
 use super::term::{Field, Term};
 use super::{FoundBy, Search};
 use crate::reports::kept::KeptCensus;
 use crate::reports::lookup::{FIND_LIMIT_MAX, LookupError, Query};
 use crate::state::Rows;
-use crate::values::ids::Timestamp;
-use crate::values::typed::lower;
 
 /// Everything that a text matches.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

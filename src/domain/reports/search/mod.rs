@@ -21,6 +21,9 @@ pub mod term;
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::{Invalid, MachineId, Timestamp, UserName};
+use strongroom_values::named;
+
 use self::names::searched_names;
 use self::summary::{MachineSummary, NoKey};
 use self::term::{Field, Needle, Term, fold};
@@ -34,8 +37,6 @@ use crate::keys::prefix::KeyIdPrefix;
 use crate::legacy;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, MachineId, Timestamp, UserName};
-use crate::values::named::named;
 
 /// Most machines found, if no limit is given.
 pub const MACHINES_DEFAULT: usize = 20;

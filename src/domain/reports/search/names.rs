@@ -1,13 +1,14 @@
 //! The names by which a machine is found. The [census](crate::reports::kept) keeps them folded, for all machines. It only
 //! proposes candidates, so an outdated name shows nothing wrong.
 
+use strongroom_values::ids::MachineId;
+
 use super::term::fold;
 use crate::access::MachineAccess;
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::ComplianceRecord;
 use crate::reports::{Bundle, lookup};
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
 
 /// Most bytes of a machine's names, and of its users. The oldest ones beyond that match only if they are typed exactly.
 const LINE_MAX_BYTES: usize = 1_024;

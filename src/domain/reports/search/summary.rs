@@ -1,16 +1,17 @@
 //! What a result says about a machine: enough to confirm it with the caller, and to tell why a key is missing.
 
+use strongroom_values::ids::{MachineId, Timestamp, VolumeId};
+use strongroom_values::inventory::Description;
+use strongroom_values::named;
+use strongroom_values::typed::lower;
+use strongroom_values::words::Conversion;
+
 use crate::compliance::{CompliancePolicy, Evidence, KeyFacts};
 use crate::keys::rotation::all_keys_of;
 use crate::machines::MachineRecord;
-use crate::machines::inventory::Description;
 use crate::machines::reported::StateAt;
-use crate::machines::reported::words::Conversion;
 use crate::reports::lookup;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, Timestamp, VolumeId};
-use crate::values::named::named;
-use crate::values::typed::lower;
 
 /// The description and the state of a machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -64,7 +65,7 @@ impl MachineSummary {
         let id = &machine.id;
         let (record, access) = (lookup::compliance(rows, id)?, lookup::access(rows, id)?);
         let imported = lookup::inventory(rows, id)?.map(|known| known.description).unwrap_or_default();
-        let reported = record.as_ref().map(|record| Description::of(&record.report)).unwrap_or_default();
+        let reported = record.as_ref().map(|record| Description::from(&record.report)).unwrap_or_default();
         let mut description = reported.or(&imported);
         if let Some(name) = access.as_ref().and_then(|access| access.names.last())
             && description.name.is_empty()

@@ -3,12 +3,12 @@
 
 use std::str::FromStr;
 
+use strongroom_values::ids::{Invalid, MachineId, UserName};
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::typed::{composed, hex_digit, is_separator, letters, lower};
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
-use crate::values::ids::{Invalid, MachineId, UserName};
-use crate::values::secrets::check_is_none;
-use crate::values::typed::{composed, hex_digit, is_separator, letters, lower};
 
 /// Longest text, in characters.
 pub const TERM_MAX_CHARS: usize = 256;

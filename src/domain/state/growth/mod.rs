@@ -12,7 +12,7 @@
 //! | [`AddedRow`] | fields to a row, or a new table |
 //! | [`WithSettings`] | settings to a policy |
 //!
-//! [`latest`](crate::latest) has the types that have grown, and `released` their earlier forms.
+//! [`latest`](crate::latest) has the types that have grown.
 
 mod by_name;
 mod rows;

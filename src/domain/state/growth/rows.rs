@@ -9,11 +9,11 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
+use strongroom_values::ids::MachineId;
 
 use super::by_name::ByName;
 use crate::state::cache::Caching;
 use crate::state::{Row, Rows, State, StateError, Table};
-use crate::values::ids::MachineId;
 
 /// The lowest number of a table that [`Table`] does not have.
 pub const NEW_TABLES_FROM: u8 = 128;

@@ -8,11 +8,11 @@ use std::ops::{Deref, DerefMut};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, IgnoredAny, IntoDeserializer, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
+use strongroom_values::ids::Invalid;
+use strongroom_values::json;
 
 use crate::state::StateError;
 use crate::state::features::FeatureLevel;
-use crate::values::ids::Invalid;
-use crate::values::json;
 
 /// The field of errors about a whole policy.
 const FIELD: &str = "policy";

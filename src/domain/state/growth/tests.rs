@@ -2,26 +2,26 @@
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{Identity, LogPosition, MachineId, RequestId, Role, Timestamp};
+use strongroom_values::refusal::Refusal;
 
 use super::*;
 use crate::access::credentials::scope::Scope;
-use crate::audit::hash::hash_of_fields;
+use crate::access::credentials::source::Source;
 use crate::audit::kind::EventKind;
-use crate::audit::latest::AuditRecord;
 use crate::audit::query::{Filter, Window};
-use crate::audit::{self, ChainHead, follow_stored, line, notify};
+use crate::audit::{AuditRecord, follow_stored, line, notify};
 use crate::command::latest::{AddedAction, StoredCommand};
 use crate::command::{Action, Reply, SetPolicy};
 use crate::compliance::{self, latest, lookup};
 use crate::state::features::{FeatureLevel, ReviewRecord};
 use crate::state::memory::Memory;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{LogPosition, Rows as _, State as _};
-use crate::testing::{TestReplica, command, day, machine, reveal};
+use crate::state::{Rows as _, State as _};
+use crate::testing::{TestReplica, command, day, is_hashed_as_text, machine, reveal};
 use crate::tests::pinned::{decode, encode};
-use crate::values::ids::{MachineId, Role};
-use crate::values::refusal::Refusal;
-use crate::{policy, reports};
+use crate::{audit, policy};
 
 fn is_refused<T: DeserializeOwned>(bytes: &[u8]) -> bool {
     bincode::serde::decode_from_slice::<T, _>(bytes, bincode::config::standard()).is_err()
@@ -37,9 +37,9 @@ fn assert_too_new(reply: &Reply) {
 /// Applies the added action as it comes out of the log.
 fn note_example(replica: &mut TestReplica) -> Reply {
     let action = Grown::Added(AddedAction::Example(machine()));
-    let sent = crate::command::latest::Command { action, ..(&command(99, Role::Officer, reveal())).into() };
+    let sent = crate::command::Command { action, ..command(99, Role::Officer, reveal()) };
     let bytes = encode(&sent.stored(FeatureLevel::VERSION_0_3));
-    assert!(is_refused::<crate::command::Command>(&bytes));
+    assert!(is_refused::<(RequestId, Timestamp, Identity, Source, Action)>(&bytes));
     let received = decode::<StoredCommand<'_>>(&bytes).into_command();
     assert_eq!(received, sent);
     received.apply(&mut replica.state, LogPosition::default()).unwrap().reply
@@ -101,15 +101,10 @@ fn an_added_event_is_chained_exported_found_and_expired() {
     );
     assert_eq!(line::read(&text).unwrap(), (record.clone(), record.hash()));
     assert!(
-        line::link(&text).unwrap().genuine && !line::link(&text.replace("PC-0001", "PC-2")).unwrap().genuine
+        strongroom_trail::line::link(&text).unwrap().genuine
+            && !strongroom_trail::line::link(&text.replace("PC-0001", "PC-2")).unwrap().genuine
     );
-    assert!(notify::is_event("example-noted") && hash_of_fields(record).is_none());
-
-    // A released program follows the chain through it, in the state and in an export.
-    let released = reports::lookup::audit(rows, 0, usize::MAX).unwrap();
-    assert_eq!(audit::follow(&released, ChainHead::default()), Ok(head));
-    let parsed = line::parse(&text).unwrap();
-    assert!(parsed.genuine && released.contains(&parsed.record) && line::render(&parsed.record) == text);
+    assert!(notify::is_event("example-noted") && is_hashed_as_text(record));
     assert_eq!(replica.expire_on(100), record.sequence);
 }
 

@@ -1,16 +1,19 @@
 //! What agents say of their own work, and the recoveries that may be their fault.
 
+use strongroom_values::ids::{JournalPlace, LogPosition};
+use strongroom_values::tally::HOUR_MS;
+
 use super::*;
-use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_reveal};
-use crate::audit::journal::{JournalEntry, JournalPlace};
-use crate::command::Contact;
+use crate::audit::AuditRecord;
+use crate::audit::journal::JournalEntry;
+use crate::audit::journal::degraded::{PendingEntries, Situation, judge_reveal};
+use crate::command::{Command, Contact};
 use crate::latest::RecoveryCause::{self, AfterChange, TwiceInAWeek};
-use crate::latest::{self, AddedAction, AddedEvent, AgentRecord, AgentReport};
+use crate::latest::{AddedAction, AddedEvent, AgentRecord, AgentReport};
 use crate::machines::reported::DeviceError;
-use crate::reports::MachineQuery;
-use crate::state::LogPosition;
+use crate::reports::census::MachineLine;
+use crate::reports::{Bundle, MachineQuery};
 use crate::state::growth::{AddedRow as _, Grown};
-use crate::values::tally::HOUR_MS;
 
 const UNUSUAL: &str = "unusual-recovery";
 
@@ -24,7 +27,7 @@ impl Fleet {
     }
 
     fn try_to_tell(&mut self, by: &Caller, report: MachineReport, own: AgentReport) -> Reply {
-        let mut command = latest::Command::from(&self.command(by, Action::SignOut(0)));
+        let mut command = self.command(by, Action::SignOut(0));
         command.action = Grown::Added(AddedAction::ReportAgent { report: Box::new(report), own });
         let position = LogPosition { term: 1, index: self.replica.index };
         command.apply(&mut self.replica.state, position).unwrap().reply
@@ -46,24 +49,18 @@ impl Fleet {
 
     /// The cause in each audit record of an unusual recovery.
     pub(super) fn alarms(&self) -> Vec<RecoveryCause> {
-        let cause = |record: latest::AuditRecord| match record.event {
+        let cause = |record: AuditRecord| match record.event {
             Grown::Added(AddedEvent::UnusualRecovery { cause, .. }) => Some(cause),
             _ => None,
         };
-        latest::AuditRecord::after(&self.replica.state, 0, 999)
-            .unwrap()
-            .into_iter()
-            .filter_map(cause)
-            .collect()
+        AuditRecord::after(&self.replica.state, 0, 999).unwrap().into_iter().filter_map(cause).collect()
     }
 
     /// Whether PC-1 has this finding.
     fn is_found(&self, finding: &str) -> bool {
         let state = &self.replica.state;
-        let bundle =
-            latest::Bundle::read(state, lookup::machine(state, &id("PC-1")).unwrap().unwrap()).unwrap();
-        let line =
-            latest::MachineLine::judge(&bundle, &MachineQuery::of_all(None, self.now), &Default::default());
+        let bundle = Bundle::read(state, lookup::machine(state, &id("PC-1")).unwrap().unwrap()).unwrap();
+        let line = MachineLine::judge(&bundle, &MachineQuery::of_all(None, self.now), &Default::default());
         line.unwrap().kinds.contains(&finding.parse().unwrap())
     }
 }
@@ -100,7 +97,7 @@ fn a_recovery_after_a_change_is_audited_once_and_is_a_finding_for_a_week() {
 fn a_change_is_audited_once_and_a_flood_of_them_once_in_ten_minutes() {
     let mut fleet = Fleet::with_agent();
     let audited = |fleet: &Fleet| {
-        let trail = latest::AuditRecord::after(&fleet.replica.state, 0, 999).unwrap();
+        let trail = AuditRecord::after(&fleet.replica.state, 0, 999).unwrap();
         trail
             .iter()
             .filter(|record| matches!(record.event, Grown::Added(AddedEvent::DriveChanged { .. })))
@@ -202,10 +199,10 @@ fn a_reveal_without_a_quorum_counts_once_it_is_recorded() {
     let Command { request, by, source, at, .. } =
         fleet.command(&caller(Role::HelpdeskAdvanced, "lead"), reveal(1));
     let position = LogPosition::default();
-    let alone = Circumstances { request, drawn: request, source: &source, quorum_age_ms: None, position };
+    let alone = Situation { request, drawn: request, source: &source, quorum_age_ms: None, position };
     let asked = RevealRequest { by: &by, key_id: key_id(1), user: None, reason: "x", at };
     let none = PendingEntries { own: &[], from_peers: &[] };
-    let what = decide_reveal(&fleet.replica.state, &none, &alone, &asked).unwrap().unwrap();
+    let what = judge_reveal(&fleet.replica.state, &none, &alone, &asked, &mut None).unwrap().unwrap();
     let place = JournalPlace { journal: Uuid::nil(), sequence: 1 };
     fleet.wait(8);
     fleet.run(&caller(Role::Node, "1"), Action::Reconcile(JournalEntry { place, previous: [0; 32], what }));

@@ -1,7 +1,9 @@
 //! Devices that enrol with a computer certificate.
 
+use strongroom_values::certificates::ComputerCertificate;
+
 use super::*;
-use crate::access::credentials::enrolment::{ComputerCertificate, is_enrolled};
+use crate::access::credentials::enrolment::is_enrolled;
 
 const PC: &str = "pc-1.corp.example";
 

@@ -1,10 +1,13 @@
 //! Typed credentials and denials, and the step from level 12 to 13.
 
+use strongroom_values::ids::LogPosition;
+
 use super::*;
 use crate::access::credentials::scope::Scope;
 use crate::access::disclosure::DenialCause;
-use crate::latest::{self, Answer, AuditFields, AuditRecord, Credential, Denial, StoredCommand};
-use crate::state::LogPosition;
+use crate::audit::AuditRecord;
+use crate::command::Command;
+use crate::latest::{Answer, AuditFields, Credential, Denial, StoredCommand};
 use crate::state::growth::AddedRow as _;
 use crate::testing::reveal;
 use crate::tests::pinned::{decode, encode};
@@ -12,7 +15,7 @@ use crate::tests::pinned::{decode, encode};
 const OLD: FeatureLevel = FeatureLevel::VERSION_0_2;
 const NEW: FeatureLevel = FeatureLevel::VERSION_0_3;
 
-fn through_log(command: &latest::Command, level: FeatureLevel) -> latest::Command {
+fn through_log(command: &Command, level: FeatureLevel) -> Command {
     decode::<StoredCommand<'_>>(&encode(&command.stored(level))).into_command()
 }
 
@@ -20,7 +23,7 @@ impl Fleet {
     /// Applies a command that a node has encoded whose replica is at `level`.
     fn sent_at(&mut self, level: FeatureLevel, command: &Command) -> Answer {
         let position = LogPosition { term: 1, index: self.replica.index };
-        through_log(&command.into(), level).apply(&mut self.replica.state, position).unwrap()
+        through_log(command, level).apply(&mut self.replica.state, position).unwrap()
     }
 
     fn raise_to(&mut self, level: FeatureLevel) {
@@ -32,7 +35,7 @@ impl Fleet {
 fn every_credential_is_stored_typed_at_level_13_and_as_0_2_0_has_it_before() {
     let (id, subject) = (DeviceId::of(b"key"), Subject::new("https://login.corp.example", "a").unwrap());
     let (plain, scope) = (command(1, Role::Importer, reveal()), Scope::new(["lab"]).unwrap());
-    let source = || plain.source.clone();
+    let source = || plain.source.to_released();
     for (source, credential) in [
         (source(), Credential::IssuedByHand),
         (source(), Credential::ServiceToken),
@@ -40,9 +43,12 @@ fn every_credential_is_stored_typed_at_level_13_and_as_0_2_0_has_it_before() {
         (source().with_profile(id), Credential::Profile(id)),
         (source().with_subject_in(&subject, &scope), Credential::Account { subject, scope }),
     ] {
-        let mut typed = latest::Command::from(&plain);
+        let mut typed = plain.clone();
         typed.source.credential = credential;
-        assert_eq!(encode(&typed.stored(OLD)), encode(&Command { source, ..plain.clone() }));
+        assert_eq!(
+            encode(&typed.stored(OLD)),
+            encode(&(plain.request, plain.at, &plain.by, source, reveal()))
+        );
         typed.source.address.push_str(&format!(" device={}", DeviceId::of(b"not read")));
         assert_eq!(through_log(&typed, NEW), typed);
         assert_eq!([OLD, NEW].map(|level| typed.stored(level).level_of_form()), [FeatureLevel::FIRST, NEW]);

@@ -1,13 +1,14 @@
 //! Helpers that make a fleet lose a part of its history, and salvage it.
 
+use strongroom_values::ids::LogPosition;
+
 use super::*;
 use crate::access::credentials::enrolment::is_enrolled;
 use crate::access::credentials::invitations::{InvitationAction, Invitee};
-use crate::command::SalvageOutcome;
 use crate::command::filing::{Correction, Filing};
-use crate::latest::{self, AddedAction};
+use crate::command::{Command, SalvageOutcome};
+use crate::latest::AddedAction;
 use crate::salvage::{ChangeReader, LostChange, Revealers};
-use crate::state::LogPosition;
 use crate::state::growth::Grown;
 use crate::state::memory::Memory;
 use crate::tests::pinned::recorder;
@@ -40,9 +41,9 @@ impl Fleet {
     }
 
     pub(super) fn run_added(&mut self, by: &Caller, action: AddedAction) -> Reply {
-        let command = latest::Command::from(&self.command(by, Action::ExpireAudit));
+        let command = self.command(by, Action::ExpireAudit);
         let position = LogPosition { term: 2, index: self.replica.index };
-        let command = latest::Command { action: Grown::Added(action), ..command };
+        let command = Command { action: Grown::Added(action), ..command };
         command.apply(&mut self.replica.state, position).unwrap().reply
     }
 

@@ -3,8 +3,9 @@
 use super::losing::*;
 use super::*;
 use crate::access::credentials::invitations::{InvitationAction, Invitee};
+use crate::audit::AuditRecord;
 use crate::command::filing::Correction;
-use crate::latest::{AddedEvent, AuditRecord};
+use crate::latest::AddedEvent;
 use crate::salvage::Change;
 use crate::state::growth::Grown;
 

@@ -1,20 +1,21 @@
 //! Policies, lists, sign-outs and reveals that come back to a cluster, and the bounds on what old nodes hand over.
 
+use strongroom_values::certificates::{ListHeading, ListVersion, list_digest};
+use strongroom_values::ids::LogPosition;
+use strongroom_values::sealed::Fingerprint;
+
 use super::losing::*;
 use super::*;
-use crate::access::credentials::revocation::{ListHeading, ListVersion, list_digest};
 use crate::access::records::key_past::KeyPast;
 use crate::command::filing::Correction;
 use crate::command::{SalvageOutcome, SalvagedKey};
 use crate::latest::AddedAction;
 use crate::policy::document::WithoutQuorum;
 use crate::salvage::{Change, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange, Quota};
-use crate::state::LogPosition;
 use crate::state::growth::AddedRow as _;
 use crate::state::memory::Memory;
 use crate::state::rows::ONLY_ROW;
 use crate::testing::day;
-use crate::values::sealed::Fingerprint;
 
 #[test]
 fn a_refused_command_gives_no_change_and_no_old_node_closes_the_help_desk() {
@@ -95,7 +96,7 @@ fn lists_come_back_in_parts_that_fit_a_message_and_delta_lists_last() {
             let version = ListVersion { number: None, made_at: fleet.now };
             let (name, bytes, digest) = (name.to_owned(), der.len(), list_digest(der));
             let list = ListHeading { scope: [scope; 32], version, name, entries: 1, bytes, digest };
-            for part in list.split(der) {
+            for part in crate::access::credentials::revocation::ListPart::split(&list, der) {
                 fleet.run(&caller(Role::Node, "1"), Action::StoreList(list.clone(), part));
             }
         }
@@ -180,10 +181,10 @@ fn the_log_is_due_a_day_after_an_erasure_and_the_next_one_does_not_postpone_that
     let first = last(&fleet.replica.state).unwrap();
     assert_eq!(first.position.index, fleet.replica.index);
     let at = lookup::heads(&fleet.replica.state).unwrap().last_stamp;
-    assert_eq!(first.due.0, at.0 + crate::values::tally::DAY_MS);
+    assert_eq!(first.due.0, at.0 + strongroom_values::tally::DAY_MS);
 
     let (state, position) = (&mut fleet.replica.state, LogPosition { term: 9, index: 99 });
-    let hour_later = first.due.0 + crate::values::tally::HOUR_MS;
+    let hour_later = first.due.0 + strongroom_values::tally::HOUR_MS;
     for at in [first.due.0 - 1, first.due.0, hour_later - 1] {
         LastErasure::note(state, position, Timestamp(at)).unwrap();
         assert_eq!(last(state), Some(LastErasure { position, due: first.due }));

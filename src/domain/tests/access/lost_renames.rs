@@ -1,10 +1,12 @@
 //! A salvage after a lost rename or merge. Endings must find their computer, and two computers of one name must stay apart.
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+
 use super::lost_users::{LEVEL, salvaged};
 use super::undone_releases::Step::*;
 use super::undone_releases::follow;
 use super::*;
-use crate::command::filing::{Correction, Filing, Renaming, RowNotes};
+use crate::command::filing::{Correction, Filing};
 use crate::salvage::Change;
 
 #[test]

@@ -61,6 +61,7 @@ fn every_cut(story: &[Step]) -> impl Iterator<Item = [&[Step]; 4]> {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn a_leaver_stays_out_whichever_part_of_her_story_is_lost() {
     let stories: [&[Step]; 5] = [
         &[List(0), List(1), Release, List(0)],
@@ -289,6 +290,7 @@ fn a_leaver_whom_a_lost_list_had_named_cannot_sign_in_again() {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn a_leaver_stays_out_whatever_comes_while_the_salvage_of_her_release_pauses() {
     let steps = [List(0), List(1), OtherName, Key(3), Undo(0), Retire(true), Retire(false)];
     for saved in [&[List(0)][..], &[SignIn], &[List(0), SignIn], &[List(0), Retire(true)], &[]] {

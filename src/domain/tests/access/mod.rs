@@ -33,6 +33,12 @@ mod undone_releases;
 
 use std::sync::Arc;
 
+use strongroom_values::ids::{
+    DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
+};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use super::census::Follower;
@@ -41,21 +47,15 @@ use crate::access::changes::{AccessAction, MachineChange};
 use crate::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
 use crate::access::credentials::source::{Source, Subject};
 use crate::access::disclosure::tallies::RevealTally;
-use crate::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, decide};
+use crate::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge};
 use crate::access::names::{domain_by, sealed_for};
 use crate::command::{Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
-use crate::keys::KeyState;
 use crate::keys::rotation::keys_of;
-use crate::machines::inventory::{Description, ImportedMachine};
 use crate::machines::reported::MachineReport;
 use crate::reports::kept::KeptCensus;
 use crate::reports::lookup::{self, Query};
 use crate::state::features::FeatureLevel;
 use crate::testing::{TestReplica, command, escrow, identity};
-use crate::values::ids::{
-    DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
-};
-use crate::values::tally::DAY_MS;
 
 const ADA: &str = r"CORP\ada";
 const BEN: &str = r"CORP\ben";
@@ -131,7 +131,7 @@ impl Fleet {
         Command {
             at: self.now,
             by: by.clone(),
-            source: source.clone(),
+            source: source.clone().into(),
             ..command(self.replica.index.into(), Role::Node, action)
         }
     }
@@ -263,7 +263,7 @@ impl Fleet {
             level,
         };
         let asked = RevealRequest { by, key_id: key_id(number), user: named, reason: "x", at: self.now };
-        decide(state, &grounds, &asked).unwrap()
+        judge(state, &grounds, &asked).unwrap().0
     }
 
     /// Those of `keys` that `name` gets, at once or with an approval.

@@ -1,11 +1,13 @@
 //! The mode of each computer's agent, and the computers that wait for their OU.
 
+use strongroom_values::words::{
+    Cipher, Conversion, FindingKind, MachineType, Protection, Protector, ReasonKind, Status,
+};
+
 use super::*;
 use crate::access::records::labels::MachineLabel;
-use crate::compliance::{FindingKind, ReasonKind, Status};
 use crate::latest::{self, AgentMode, ModeDecision, ModeSubject};
 use crate::machines::reported::Code;
-use crate::machines::reported::words::{Cipher, Conversion, MachineType, Protection, Protector};
 use crate::reports::Bundle;
 
 const GROUPS: &str =

@@ -1,13 +1,15 @@
 //! A reveal stays in the reports of every machine that its key has belonged to.
 
+use strongroom_trail::line::LINE_MAX_BYTES;
+use strongroom_values::limits::USERS_MAX;
+
 use super::*;
 use crate::apply::MACHINES_PER_ENTRY_MAX;
+use crate::audit::AuditRecord;
 use crate::audit::kind::EventKind;
-use crate::audit::line::LINE_MAX_BYTES;
 use crate::audit::query::{Filter, Window};
 use crate::command::filing::Correction;
-use crate::latest::{AddedEvent, AuditRecord};
-use crate::machines::reported::facts::USERS_MAX;
+use crate::latest::AddedEvent;
 use crate::reports::{AuditedRequest, RecoveryFilter};
 use crate::state::growth::Grown;
 

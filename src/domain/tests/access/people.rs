@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::access::people::Person;
-use crate::audit::line;
+use crate::audit::{AuditRecord, line};
 use crate::command::ImportOutcome;
 
 const UPN: &str = "ada@corp.example";
@@ -141,15 +141,15 @@ fn records_carry_the_subject_and_wider_names_and_verify_as_text() {
         (Subject::new("https://login.corp.example", "a b").unwrap(), caller(Role::HelpdeskAdvanced, "lead"));
     for by in [Caller(plain, source.with_subject(&subject)), caller(Role::HelpdeskAdvanced, "o'neill")] {
         let Reply::Revealed(shown) = fleet.run(&by, reveal(1)) else { panic!() };
-        let record = lookup::audit(&fleet.replica.state, shown.audit_sequence - 1, 1).unwrap().remove(0);
-        let text = line::render(&record);
+        let record = AuditRecord::after(&fleet.replica.state, shown.audit_sequence - 1, 1).unwrap().remove(0);
+        let text = record.line();
         let fields: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(
             (&fields["address"], &fields["subject"]),
             (&"192.0.2.7".into(), &serde_json::json!(by.1.subject()))
         );
-        assert!(line::parse(&text).is_ok_and(|read| read.genuine && read.record == record));
-        assert!(crate::audit::hash::hash_of_fields(&record.to_latest()).is_none());
+        assert!(line::read(&text) == Ok((record.clone(), record.hash())));
+        assert!(crate::testing::is_hashed_as_text(&record));
     }
 }
 

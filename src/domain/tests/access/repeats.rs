@@ -1,13 +1,15 @@
 //! How long a reveal may be repeated without a new record, with a quorum and without.
 
+use strongroom_values::ids::{JournalPlace, LogPosition};
+
 use super::*;
 use crate::access::approvals::reveal::DecideApproval;
 use crate::access::disclosure::REPEAT_MAX_MS;
-use crate::audit::AuditEvent;
-use crate::audit::journal::degraded::{Circumstances, DegradedOutcome, PendingEntries, decide_reveal};
-use crate::audit::journal::{JournalEntry, JournalPlace};
+use crate::audit::journal::JournalEntry;
+use crate::audit::journal::degraded::{DegradedOutcome, PendingEntries, Situation, judge_reveal};
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::BackupAction;
-use crate::state::LogPosition;
+use crate::state::growth::Grown;
 
 /// What happens between a reveal and its repetition, and whether it is then the same one.
 type Interlude = (fn(&mut Fleet), bool);
@@ -76,16 +78,16 @@ fn a_reveal_that_was_committed_too_is_recorded_once_if_the_clock_of_its_node_was
     let (mut fleet, command) = adas_request();
     let Command { request, by, source, .. } = command.clone();
     let position = LogPosition::default();
-    let alone = Circumstances { request, drawn: request, source: &source, quorum_age_ms: None, position };
+    let alone = Situation { request, drawn: request, source: &source, quorum_age_ms: None, position };
     let at = Timestamp(fleet.now.0 + DAY_MS);
     let asked = RevealRequest { by: &by, key_id: key_id(1), user: None, reason: "x", at };
     let none = PendingEntries { own: &[], from_peers: &[] };
-    let what = decide_reveal(&fleet.replica.state, &none, &alone, &asked).unwrap().unwrap();
+    let what = judge_reveal(&fleet.replica.state, &none, &alone, &asked, &mut None).unwrap().unwrap();
     assert!(matches!(fleet.repeat(&command), Reply::Revealed(_)));
     let place = JournalPlace { journal: Uuid::nil(), sequence: 1 };
     fleet.run(&caller(Role::Node, "1"), Action::Reconcile(JournalEntry { place, previous: [0; 32], what }));
-    let last = lookup::audit(&fleet.replica.state, 0, 99).unwrap().pop().unwrap();
-    assert!(matches!(last.event, AuditEvent::RevealRepeated { .. }), "{last:?}");
+    let last = AuditRecord::after(&fleet.replica.state, 0, 99).unwrap().pop().unwrap();
+    assert!(matches!(last.event, Grown::Released(AuditEvent::RevealRepeated { .. })), "{last:?}");
 }
 
 #[test]
@@ -95,14 +97,14 @@ fn a_node_without_a_quorum_has_the_same_limits_and_both_reveals_are_recorded() {
         let mut journal: Vec<JournalEntry> = Vec::new();
         let mut ask = |fleet: &Fleet| {
             let position = LogPosition::default();
-            let alone =
-                Circumstances { request, drawn: request, source: &source, quorum_age_ms: None, position };
+            let alone = Situation { request, drawn: request, source: &source, quorum_age_ms: None, position };
             let asked = RevealRequest { by: &by, key_id: key_id(1), user: None, reason: "x", at: fleet.now };
-            match decide_reveal(
+            match judge_reveal(
                 &fleet.replica.state,
                 &PendingEntries { own: &journal, from_peers: &[] },
                 &alone,
                 &asked,
+                &mut None,
             )
             .unwrap()
             {
@@ -129,10 +131,10 @@ fn a_reveal_of_a_replaced_cluster_is_recorded_once_and_gets_nobody_a_key() {
     let (mut fleet, command) = adas_request();
     let Command { request, by, source, .. } = command.clone();
     let position = LogPosition::default();
-    let alone = Circumstances { request, drawn: request, source: &source, quorum_age_ms: None, position };
+    let alone = Situation { request, drawn: request, source: &source, quorum_age_ms: None, position };
     let asked = RevealRequest { by: &by, key_id: key_id(1), user: None, reason: "x", at: fleet.now };
     let none = PendingEntries { own: &[], from_peers: &[] };
-    let what = decide_reveal(&fleet.replica.state, &none, &alone, &asked).unwrap().unwrap();
+    let what = judge_reveal(&fleet.replica.state, &none, &alone, &asked, &mut None).unwrap().unwrap();
     let entry =
         JournalEntry { place: JournalPlace { journal: Uuid::nil(), sequence: 1 }, previous: [0; 32], what };
     let inherit = Action::Backup(BackupAction::Inherit(entry.clone().into()));

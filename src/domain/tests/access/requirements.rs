@@ -1,13 +1,15 @@
 //! What the compliance policy demands of each machine, and the verdicts that follow from it.
 
+use strongroom_values::requirements::{MayChange, Requirements};
+use strongroom_values::words::{
+    Cipher, Conversion, Enforcement, FindingKind, Protection, Protector, Status, TpmState, VolumeKind,
+};
+
 use super::*;
 use crate::access::records::labels::MachineLabel;
-use crate::compliance::{CompliancePolicy, FindingKind, Requirements, Status};
-use crate::latest::{self, MayChange};
+use crate::compliance::CompliancePolicy;
+use crate::latest;
 use crate::machines::reported::DeviceError;
-use crate::machines::reported::words::{
-    Cipher, Conversion, Enforcement, Protection, Protector, TpmState, VolumeKind,
-};
 use crate::reports::census::{Census, MachineLine};
 use crate::reports::{Bundle, MachineQuery};
 
@@ -38,11 +40,11 @@ impl Fleet {
     }
 
     fn requirements(&self, machine: &str) -> Requirements {
-        Requirements::read(&self.replica.state, &id(machine), self.now).unwrap().0
+        crate::compliance::requirements::of(&self.replica.state, &id(machine), self.now).unwrap().0
     }
 
     fn group(&self, machine: &str) -> Option<String> {
-        Requirements::read(&self.replica.state, &id(machine), self.now).unwrap().1
+        crate::compliance::requirements::of(&self.replica.state, &id(machine), self.now).unwrap().1
     }
 
     /// Reports an unencrypted system volume, after `change` has changed the report.
@@ -142,9 +144,9 @@ fn a_pin_of_the_first_group_or_of_the_one_that_lets_an_agent_encrypt_counts() {
 #[test]
 fn may_change_overrules_enforce_and_older_agents_enforce_only_for_everything() {
     let told = |fleet: &Fleet, machine| {
-        let (told, _) = latest::Requirements::read(&fleet.replica.state, &id(machine), fleet.now).unwrap();
-        assert_eq!(told.released, fleet.requirements(machine));
-        (told.may_change, told.released.enforce)
+        let (told, _) =
+            crate::compliance::requirements::of(&fleet.replica.state, &id(machine), fleet.now).unwrap();
+        (told.may_change, told.enforce)
     };
     let mut fleet = Fleet::with_groups(
         r#"{"may_change": "passwords", "groups": [
@@ -363,7 +365,8 @@ fn a_lost_policy_stops_its_agents_again_and_releases_none() {
         let mut fleet = Fleet::with_groups(own);
         let changes = fleet.losing(|fleet| fleet.set_compliance(&lost).unwrap());
         assert_eq!(fleet.merge(&changes), kinds, "{lost}");
-        let told = |name| latest::Requirements::read(&fleet.replica.state, &id(name), fleet.now).unwrap().0;
+        let told =
+            |name| crate::compliance::requirements::of(&fleet.replica.state, &id(name), fleet.now).unwrap().0;
         assert_eq!(["PC-LAB", "KIOSK-1", "PC-1"].map(|name| told(name).may_change), expected, "{lost}");
     }
 }

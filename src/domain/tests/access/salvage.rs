@@ -1,5 +1,7 @@
 //! Keys that come back to a cluster which has lost the history around them.
 
+use strongroom_values::ids::LogPosition;
+
 use super::*;
 use crate::access::names::domain_of;
 use crate::apply::salvaged;
@@ -7,7 +9,7 @@ use crate::apply::unapplied::Unapplied;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::SalvagedKey;
 use crate::command::filing::{Correction, Filing};
-use crate::state::LogPosition;
+use crate::state::growth::Grown;
 use crate::state::memory::Memory;
 
 impl Fleet {
@@ -99,7 +101,9 @@ fn an_officer_releases_a_returned_key_with_one_audit_record() {
         fleet.restore_key(1);
         assert_eq!(fleet.gets(ADA), [1]);
         let trail: Vec<AuditRecord> = fleet.replica.state.all().unwrap();
-        let is_change = |record: &&AuditRecord| matches!(record.event, AuditEvent::KeyStateChanged { .. });
+        let is_change = |record: &&AuditRecord| {
+            matches!(record.event, Grown::Released(AuditEvent::KeyStateChanged { .. }))
+        };
         assert_eq!(trail.iter().filter(is_change).count(), 1);
     }
 }
@@ -194,7 +198,7 @@ fn a_returned_machine_keeps_the_domain_of_its_agent() {
 fn a_key_that_was_cut_off_the_log_does_not_go_to_a_later_user() {
     let (mut fleet, laptop, mut cut_off) = (Fleet::new(), named("PC-1"), Unapplied::default());
     let escrow = Action::Escrow(fleet.key("PC-1", "", 1, Some(ADA)));
-    cut_off.add(LogPosition::default(), &fleet.command(&laptop, escrow));
+    cut_off.collect(LogPosition::default(), &fleet.command(&laptop, escrow));
     fleet.wait(2);
     fleet.escrow(&laptop, 2, Some(BEN));
     fleet.salvage(Vec::from_iter(cut_off.keys[0].judged(&fleet.replica.state).unwrap()));

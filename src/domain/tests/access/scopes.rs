@@ -1,17 +1,19 @@
 //! Desks that are limited to groups, with a quorum and without.
 
+use strongroom_values::ids::{JournalPlace, LogPosition};
+
 use super::*;
 use crate::access::approvals::reveal::DecideApproval;
 use crate::access::credentials::invitations::{InvitationAction, Invitee};
-use crate::access::credentials::scope::{Members, Scope};
+use crate::access::credentials::scope::Scope;
 use crate::access::records::labels::MachineLabel;
-use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
-use crate::audit::journal::{JournalEntry, JournalEvent, JournalPlace};
+use crate::audit::journal::degraded::{PendingEntries, Situation, judge_approval, judge_reveal};
+use crate::audit::journal::{JournalEntry, JournalEvent};
 use crate::command::RequestExemption;
 use crate::command::filing::{Correction, Filing};
 use crate::machines::MachineRecord;
 use crate::reports::MachineFilter;
-use crate::state::{LogPosition, Rows as _};
+use crate::state::Rows as _;
 
 const GROUPS: &str = r#""groups": {"berlin": ["BER-*", "corp.example/Sites/Berlin"], "paris": ["*.paris.example"],
     "all": ["corp.example/"], "board": ["CORP\\ada"]}"#;
@@ -59,7 +61,7 @@ impl Fleet {
                 _ => shown.extend(alone.was_shown().then_some(number).or_else(|| panic!("{alone:?}"))),
             }
         }
-        let members = Members::of(&self.replica.state, &desk.1).unwrap();
+        let members = desk.1.clone().parsed().members(&self.replica.state).unwrap();
         let query = Query { user: Some(user(ADA)), ..Query::default() };
         let found = lookup::find(&members.over(&self.replica.state), &query).unwrap().keys;
         assert_eq!(found.iter().map(|found| found.key.id.0.as_u128()).collect::<Vec<_>>(), shown);
@@ -69,7 +71,9 @@ impl Fleet {
     fn ask_alone(&self, Caller(by, source): &Caller, own: &[JournalEntry], number: u128) -> JournalEvent {
         let asked = RevealRequest { by, key_id: key_id(number), user: None, reason: "x", at: self.now };
         let pending = PendingEntries { own, from_peers: &[] };
-        decide_reveal(&self.replica.state, &pending, &alone(source, 900), &asked).unwrap().unwrap()
+        judge_reveal(&self.replica.state, &pending, &alone(&source.clone().into(), 900), &asked, &mut None)
+            .unwrap()
+            .unwrap()
     }
 
     fn refusal(&mut self, by: &Caller, action: Action) -> String {
@@ -78,9 +82,9 @@ impl Fleet {
     }
 }
 
-fn alone(source: &Source, request: u128) -> Circumstances<'_> {
+fn alone(source: &crate::latest::Source, request: u128) -> Situation<'_> {
     let request = RequestId(Uuid::from_u128(request));
-    Circumstances { request, drawn: request, source, quorum_age_ms: None, position: LogPosition::default() }
+    Situation { request, drawn: request, source, quorum_age_ms: None, position: LogPosition::default() }
 }
 
 #[test]
@@ -173,8 +177,15 @@ fn only_an_approver_with_the_machine_decides() {
     for (Caller(by, source), counts) in [(&paris, false), (&berlin, true)] {
         let decide = DecideApproval { approval: RequestId(Uuid::from_u128(900)), granted: true };
         let pending = PendingEntries { own: &own, from_peers: &[] };
-        let decided =
-            decide_approval(&fleet.replica.state, &pending, &alone(source, 901), by, fleet.now, &decide);
+        let decided = judge_approval(
+            &fleet.replica.state,
+            &pending,
+            &alone(&source.clone().into(), 901),
+            by,
+            fleet.now,
+            &decide,
+            &mut None,
+        );
         let JournalEvent::ApprovalDecided(decision) = decided.unwrap().unwrap() else { panic!() };
         assert_eq!(decision.denied.is_none(), counts);
     }
@@ -199,7 +210,7 @@ fn a_profile_has_the_groups_of_its_invitation() {
     let Caller(by, source) = caller(Role::HelpdeskAdvanced, "dana");
     let dana = Caller(by, source.with_profile(DeviceId::of(&[7; 32])));
     assert!(
-        Scope::of(&fleet.replica.state, &dana.1).unwrap().is_limited(),
+        dana.1.clone().parsed().scope(&fleet.replica.state).unwrap().is_limited(),
         "an unknown profile reaches nothing"
     );
     fleet.run(&officer, invite(Role::HelpdeskAdvanced, &["paris"]));
@@ -242,8 +253,9 @@ fn a_lost_narrowing_of_a_group_limits_its_desk_and_releases_no_agent() {
     assert_eq!(fleet.shown_to(&berlin), [1, 2]);
     fleet.merge(&lost);
     assert_eq!(fleet.shown_to(&berlin), [1]);
-    let (told, _) = crate::latest::Requirements::read(&fleet.replica.state, &id("PC-2"), fleet.now).unwrap();
-    assert_eq!(told.may_change, Some(crate::latest::MayChange::Nothing));
+    let (told, _) =
+        crate::compliance::requirements::of(&fleet.replica.state, &id("PC-2"), fleet.now).unwrap();
+    assert_eq!(told.may_change, Some(strongroom_values::requirements::MayChange::Nothing));
 
     // No edit of the group lifts the limit in passing.
     let mut edited = crate::latest::Policy::in_force(&fleet.replica.state).unwrap();
@@ -270,7 +282,8 @@ fn a_limit_holds_for_its_own_group_and_only_for_desks() {
         (&["berlin", "all"], "all", (true, false)),
         (&[], "berlin", (true, false)),
     ] {
-        let members = Members::of(state, &desk("bea", groups).1).unwrap().narrowed(filter, &policy).unwrap();
+        let members =
+            desk("bea", groups).1.parsed().members(state).unwrap().narrowed(filter, &policy).unwrap();
         let found = (members.has(state, &id("PC-2")).unwrap(), members.has_partial_groups());
         assert_eq!(found, expected, "{groups:?} {filter}");
     }

@@ -5,9 +5,8 @@ use proptest::prelude::*;
 use super::releases::LEVELS;
 use super::*;
 use crate::access::records::releases::released_at;
-use crate::audit::AuditEvent;
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::filing::Correction;
-use crate::latest::AuditRecord;
 
 const PEOPLE: [&str; 3] = [ADA, BEN, r"CORP\cy"];
 pub(super) const UPN: &str = "ada@corp.example";

@@ -3,10 +3,11 @@
 use std::sync::LazyLock;
 
 use proptest::sample::{select, subsequence};
+use strongroom_values::ids::Role;
+use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
 use super::*;
 use crate::command::SetPolicy;
-use crate::compliance::{FindingKind, ReasonKind, Status};
 use crate::reports::census::MachineLine;
 use crate::reports::kept::STEP_MACHINES;
 use crate::reports::search::list::described_by;
@@ -15,7 +16,6 @@ use crate::state::features::FeatureLevel;
 use crate::state::{State as _, Table};
 use crate::testing::{TestReplica, day};
 use crate::tests::properties::compliance::report;
-use crate::values::ids::Role;
 
 const MACHINES: u64 = 300;
 const TODAY: u64 = 2_000;
@@ -78,7 +78,7 @@ proptest! {
             counted = kept.with_reports_of(day, || Ok::<_, crate::state::StateError>(state.clone())).unwrap();
             counted.select(past, &scope, &filter)
         } else if past.is_some() && matches!(order, LineOrder::OldestReport | LineOrder::NewestReport) {
-            counted = KeptCensus::count_machines(bundles.iter().cloned().map(Ok::<_, ()>), &query, policy.clone(), &reveals).unwrap();
+            counted = KeptCensus::count(bundles.iter().cloned().map(Ok::<_, ()>), &query, policy.clone(), &reveals).unwrap();
             counted.select(None, &scope, &filter)
         } else {
             kept.select(past, &scope, &filter)
@@ -112,7 +112,7 @@ fn a_search_pages_through_its_matches_in_every_segment() {
         let expected = Vec::from_iter(ids.filter(|id| is_match(id, number(id))));
         let (matches, any) =
             (described_by(census, &text.parse().unwrap()).into_iter().collect(), MachineFilter::default());
-        let selection = census.select(None, &Scope::ALL, &any).with_findings_among(&[], &matches);
+        let selection = census.select(None, &Scope::ALL, &any).among(&matches);
         let (mut listed, mut next) = (Vec::new(), Some(Vec::new()));
         while let Some(after) = next {
             let page = selection.page(LineOrder::Urgency, &after, 7);
@@ -217,7 +217,7 @@ fn a_pass_that_is_older_than_a_change_does_not_undo_it() {
         state.put(&machine("PC-0001A"));
         follower.note(&state);
         assert!(!follower.step(day(TODAY)));
-        let goes_on = pass.chunks(STEP_MACHINES).take(steps).all(|next| follower.keeper.take_machines(next));
+        let goes_on = pass.chunks(STEP_MACHINES).take(steps).all(|next| follower.keeper.take_from_pass(next));
         assert_eq!(goes_on, steps == 1);
         follower.keeper.end_pass();
         assert!(!follower.keeper.begin_pass(), "one that has failed is not tried again");

@@ -6,21 +6,22 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use proptest::prelude::*;
+use strongroom_values::ids::{LogPosition, Timestamp};
+use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
 use super::properties::commands::commands;
 use crate::access::credentials::scope::Scope;
-use crate::apply::apply;
 use crate::command::Action;
 use crate::compliance::ExemptionRuling;
-use crate::latest::{self, Bundle};
 use crate::machines::MachineRecord;
-use crate::reports::census::{Census, LineOrder, UNPROTECTED};
-use crate::reports::kept::{CensusKeeper, ChangedRows, DetailCounts, KeptCensus};
-use crate::reports::{Cell, MachineFilter, MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup};
-use crate::state::LogPosition;
+use crate::reports::census::{Census, LineOrder, MachineLine, UNPROTECTED};
+use crate::reports::kept::{CensusKeeper, ChangedRows, DetailCounts, Figures, KeptCensus};
+use crate::reports::{
+    Bundle, Cell, Condition, MachineFilter, MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup,
+};
+use crate::state::growth::Grown;
 use crate::state::memory::Memory;
-use crate::values::ids::Timestamp;
-use crate::values::tally::{DAY_MS, HOUR_MS};
+use crate::testing::apply;
 
 /// A keeper that learns of the changes as from a store.
 #[derive(Default)]
@@ -66,10 +67,8 @@ impl Follower {
             let mut course = fresh.course;
             course.pop();
             // The released census knows no row of an agent, and so neither its findings nor the reports of other devices.
-            let (query, mut figures) = (MachineQuery::of_all(past, census.at), latest::Figures::default());
-            for line in
-                bundles.iter().filter_map(|bundle| latest::MachineLine::judge(bundle, &query, &policy))
-            {
+            let (query, mut figures) = (MachineQuery::of_all(past, census.at), Figures::default());
+            for line in bundles.iter().filter_map(|bundle| MachineLine::judge(bundle, &query, &policy)) {
                 *figures.statuses.entry(line.verdict.status).or_default() += 1;
                 line.kinds.iter().for_each(|kind| *figures.findings.entry(*kind).or_default() += 1);
                 let unprotected = UNPROTECTED.into_iter().filter(|kind| line.fails_for(*kind));
@@ -78,7 +77,7 @@ impl Follower {
             let course: Vec<_> = course.into_iter().map(|(week, counts)| (week.at, counts)).collect();
             let any = MachineFilter::default();
             let kept = census.select(past, &Scope::ALL, &any);
-            assert_eq!((kept.all_figures(), kept.trend()), (figures, course), "{past:?} at {now}");
+            assert_eq!((kept.figures(), kept.trend()), (figures, course), "{past:?} at {now}");
         }
     }
 }
@@ -88,18 +87,17 @@ impl Follower {
 fn check_conditions(census: &KeptCensus, bundles: &[Bundle]) {
     let (query, any) = (MachineQuery::of_all(None, census.at), MachineFilter::default());
     let machines = bundles.iter().filter(|bundle| !bundle.machine.id.is_stand_in());
-    let lines = Vec::from_iter(
-        machines.filter_map(|own| latest::MachineLine::judge_any(own, &query, census.policy())),
-    );
-    for condition in [latest::Condition::Lost, latest::Condition::Retired] {
-        let holds = |line: &&latest::MachineLine| match condition {
-            latest::Condition::Lost => line.is_lost,
+    let lines =
+        Vec::from_iter(machines.filter_map(|own| MachineLine::judge_any(own, &query, census.policy())));
+    for condition in [Condition::Lost, Condition::Retired] {
+        let holds = |line: &&MachineLine| match condition {
+            Condition::Lost => line.is_lost,
             _ => line.is_retired,
         };
         let mut expected = Vec::from_iter(lines.iter().filter(holds));
         expected.sort_by_key(|line| line.sort_key(LineOrder::Urgency));
         let machines = census.machines_in(condition).collect();
-        let selection = census.select(None, &Scope::ALL, &any).with_findings_among(&[], &machines);
+        let selection = census.select(None, &Scope::ALL, &any).among(&machines);
         let listed = selection.page(LineOrder::Urgency, &[], lines.len() + 1).machines;
         assert_eq!(listed, Vec::from_iter(expected.iter().map(|line| line.machine.clone())), "{condition}");
         assert_eq!(selection.count_in(condition), expected.len() as u64, "{condition}");
@@ -119,7 +117,7 @@ fn check_rows<'a>(
     for kind in ReportKind::ALL.into_iter().filter(|kind| KeptCensus::has_report(*kind)) {
         let query = MachineQuery { kind, ..query.clone() };
         let mut fresh = ReportBuilder::new(query.clone(), census.policy().clone());
-        let rows = bundles.clone().flat_map(|bundle| fresh.add_machine(bundle));
+        let rows = bundles.clone().flat_map(|bundle| fresh.add(bundle));
         let rows: Vec<Vec<_>> = rows.map(|row| row.into_iter().map(Cell::into_text).collect()).collect();
         if kind == ReportKind::Enterprise {
             assert_eq!(
@@ -144,7 +142,7 @@ fn check_migration<'a>(census: &KeptCensus, scope: &Scope, bundles: impl Iterato
     let query = MachineQuery { kind: ReportKind::Migration, ..MachineQuery::of_all(None, census.at) };
     let [machine, migration] = ["machine", "migration"].map(|name| query.kind.column(name).unwrap());
     let mut fresh = ReportBuilder::new(query.clone(), census.policy().clone());
-    let rows = Vec::from_iter(bundles.flat_map(|bundle| fresh.add_machine(bundle)));
+    let rows = Vec::from_iter(bundles.flat_map(|bundle| fresh.add(bundle)));
     let selection = census.select(None, scope, &query.filter);
     for stage in MigrationStage::ALL {
         let at_stage = rows.iter().filter(|row| row[migration].to_string() == stage.as_str());
@@ -165,7 +163,7 @@ fn check_details<'a>(census: &KeptCensus, scope: &Scope, bundles: impl Iterator<
     let columns = ["status", "model", "error"].map(|name| query.kind.column(name).unwrap());
     let mut fresh = ReportBuilder::new(query.clone(), census.policy().clone());
     let mut expected = DetailCounts::default();
-    for row in bundles.flat_map(|bundle| fresh.add_machine(bundle)) {
+    for row in bundles.flat_map(|bundle| fresh.add(bundle)) {
         let [status, model, error] = columns.map(|column| row[column].to_string().trim().to_owned());
         *expected.models.entry(model).or_default() += 1;
         if !status.contains("exempt") {
@@ -205,7 +203,8 @@ proptest! {
         for (index, (command, at)) in (1..).zip(commands.iter_mut().zip(times)) {
             command.at = at;
             spread(&mut command.at);
-            match &mut command.action {
+            let Grown::Released(action) = &mut command.action else { unreachable!() };
+ match action {
                 Action::ReportCompliance(reports) => reports.iter_mut().for_each(|report| spread(&mut report.at)),
                 Action::NoteContact(contacts) => contacts.iter_mut().for_each(|contact| spread(&mut contact.at)),
                 Action::DecideExemption(decided) => {

@@ -5,27 +5,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_values::certificates::ComputerCertificate;
+use strongroom_values::ids::{
+    DeviceId, EnrolmentKeyId, MachineId, RequestId, Role, Timestamp, UserName, VolumeId,
+};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
+};
 use uuid::Uuid;
 
 use super::node::{Caller, Node, id, key_id};
 use super::world::{Computer, Day, Person, Proof, STRANGER, System, Who, World};
-use crate::access::credentials::enrolment::{ComputerCertificate, EnrolmentAction, is_enrolled};
+use crate::access::credentials::enrolment::{EnrolmentAction, is_enrolled};
 use crate::access::records::labels::MachineLabel;
 use crate::command::{Action, ConfirmKey, Escrow, Reply};
-use crate::keys::{KeyState, rotation};
+use crate::keys::rotation;
 use crate::latest::Credential;
-use crate::machines::reported::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
-};
 use crate::machines::reported::{DevicePolicy, MachineReport, VolumeReport};
 use crate::reports::lookup;
 use crate::testing::identity;
-use crate::values::ids::{
-    DeviceId, EnrolmentKeyId, MachineId, RequestId, Role, Timestamp, UserName, VolumeId,
-};
-use crate::values::refusal::Refusal;
-use crate::values::secrets::SecretKind;
-use crate::values::tally::DAY_MS;
 
 pub const ROLLOUT_KEY: EnrolmentKeyId = EnrolmentKeyId(Uuid::from_u128(u128::MAX));
 

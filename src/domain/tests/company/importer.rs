@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::ids::{MachineId, RequestId, Role, Timestamp, UserName};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use super::agent::{Secrets, account, guid};
@@ -9,11 +13,8 @@ use super::node::{Caller, Node, id};
 use super::world::{Day, People, Who, World};
 use crate::access::names::resolve;
 use crate::access::records::labels::MachineLabel;
-use crate::command::filing::{Filing, Renaming, RowNotes};
+use crate::command::filing::Filing;
 use crate::command::{Action, EscrowAnswer, ImportedKey, Reply};
-use crate::machines::inventory::{Description, ImportedMachine};
-use crate::values::ids::{MachineId, RequestId, Role, Timestamp, UserName};
-use crate::values::tally::DAY_MS;
 
 #[derive(Default)]
 pub struct Importer {

@@ -30,6 +30,9 @@ mod world;
 
 use std::collections::BTreeSet;
 
+use strongroom_values::ids::Role;
+use strongroom_values::tally::HOUR_MS;
+
 use self::causes::{Cause, Kind};
 use self::life::{DAYS, Life};
 use self::node::Caller;
@@ -40,8 +43,6 @@ use crate::command::Action;
 use crate::keys::KeyRecord;
 use crate::state::features::FeatureLevel;
 use crate::tests::search::{affordable, chosen_seed, has_all_seeds, seeds, setting};
-use crate::values::ids::Role;
-use crate::values::tally::HOUR_MS;
 
 const OLD: FeatureLevel = FeatureLevel::VERSION_0_2;
 const NEW: FeatureLevel = FeatureLevel::SUPPORTED;

@@ -2,6 +2,9 @@
 
 use std::fmt::Arguments;
 
+use strongroom_values::ids::{DeviceId, Identity, KeyId, LogPosition, MachineId, RequestId, Role, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use super::rows::Stored;
@@ -13,20 +16,16 @@ use crate::access::names::{domain_by, resolve, sealed_for};
 use crate::access::records::labels::MachineLabel;
 use crate::apply::{missing, salvaged};
 use crate::command::filing::Filing;
-use crate::command::{Action, Contact, Escrow, EscrowAnswer, Reply, SalvagedKey, UploadOutcome};
+use crate::command::{Action, Command, Contact, Escrow, EscrowAnswer, Reply, SalvagedKey, UploadOutcome};
 use crate::keys::KeyRecord;
-use crate::latest::{AddedAction, AgentReport, AnyAction, Bundle, Command, Credential, Source};
+use crate::latest::{AddedAction, AgentReport, AnyAction, Credential, Source};
 use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::judged::JudgedMachine;
-use crate::reports::{MachineFilter, MachineQuery, ReportKind, lookup};
+use crate::reports::{Bundle, MachineFilter, MachineQuery, ReportKind, lookup};
 use crate::salvage::{CHANGES_PER_ENTRY_MAX, ChangeReader};
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
 use crate::testing::{escrow, identity, initialize, sealings};
-use crate::values::ids::{DeviceId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::tally::DAY_MS;
 
 const FIRST_DAY: Day = 20_000;
 /// Most entries that one request may take.

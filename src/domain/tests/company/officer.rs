@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_values::ids::{DeviceId, EnrolmentKeyId, MachineId, Role};
+use strongroom_values::key_state::KeyState;
 use uuid::Uuid;
 
 use super::agent::account;
@@ -17,11 +19,9 @@ use crate::access::names::find_by_name;
 use crate::access::records::devices::TrustLevel;
 use crate::command::filing::{Correction, Filing};
 use crate::command::{Action, Reply, Reveal};
-use crate::keys::KeyState;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
-use crate::values::ids::{DeviceId, EnrolmentKeyId, MachineId, Role};
 
 /// How long it takes to notice a refused device, and to carry a key to it.
 const ERRAND_DAYS: Day = 7;

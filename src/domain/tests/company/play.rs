@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_values::ids::{Identity, RequestId, Role};
 use uuid::Uuid;
 
 use super::agent::{Agent, ROLLOUT_KEY, Round, Secrets, account, sid};
@@ -21,7 +22,6 @@ use crate::command::{Action, Reply, SetPolicy};
 use crate::latest::Credential;
 use crate::state::features::FeatureLevel;
 use crate::testing::identity;
-use crate::values::ids::{Identity, RequestId, Role};
 
 /// The answers are compared on one day of so many, which stands for them all.
 const STEP: Day = 5;

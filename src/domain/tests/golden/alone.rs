@@ -1,6 +1,7 @@
 //! Script commands about nodes without a quorum: they share one replica, and each has a journal of its own.
 
 use goldenscript::ArgumentConsumer;
+use strongroom_values::ids::{Identity, JournalPlace, KeyId, LogPosition, RequestId, Timestamp};
 use uuid::Uuid;
 
 use super::{BEGINNING_MS, Outcome, Script, full, id, identity, optional, or_none};
@@ -9,14 +10,13 @@ use crate::access::credentials::source::Source;
 use crate::access::disclosure::RevealRequest;
 use crate::audit::journal::approvals::open_approvals;
 use crate::audit::journal::degraded::{
-    Circumstances, DegradedOutcome, PendingEntries, decide_approval, decide_reveal,
+    DegradedOutcome, PendingEntries, Situation, judge_approval, judge_reveal,
 };
-use crate::audit::journal::{JournalEntry, JournalEvent, JournalPlace};
+use crate::audit::journal::{JournalEntry, JournalEvent};
 use crate::audit::key_requests;
 use crate::command::{Action, Command};
 use crate::reports::lookup;
-use crate::state::LogPosition;
-use crate::values::ids::{Identity, KeyId, RequestId, Timestamp};
+use crate::state::growth::Grown;
 
 #[derive(Default)]
 pub(super) struct NodeJournal {
@@ -55,10 +55,10 @@ impl Script {
         let mut answer = String::new();
         for number in 1..=times {
             let reason = if number == 1 { reason.clone() } else { format!("{reason} {number}") };
-            answer = self.at_node(&call, |rows, pending, circumstances| {
+            answer = self.at_node(&call, |rows, pending, situation| {
                 let (by, at) = (&call.by, call.at);
                 let asked = RevealRequest { by, key_id, user: user.as_ref(), reason: &reason, at };
-                Ok(decide_reveal(rows, pending, circumstances, &asked)?)
+                Ok(judge_reveal(rows, pending, situation, &asked, &mut None)?)
             })?;
             self.requests += 1;
             call.request = RequestId(Uuid::from_u128(self.requests));
@@ -71,8 +71,8 @@ impl Script {
         let call = self.call(args, "officer/olga")?;
         let approval = RequestId(id(args, "approval")?.ok_or("approval= is missing")?);
         let what = DecideApproval { approval, granted: optional(args, "granted")?.unwrap_or(true) };
-        self.at_node(&call, |rows, pending, circumstances| {
-            Ok(decide_approval(rows, pending, circumstances, &call.by, call.at, &what)?)
+        self.at_node(&call, |rows, pending, situation| {
+            Ok(judge_approval(rows, pending, situation, &call.by, call.at, &what, &mut None)?)
         })
     }
 
@@ -116,8 +116,8 @@ impl Script {
                 request: RequestId(Uuid::from_u128(self.requests)),
                 at: Timestamp(BEGINNING_MS + 1_000 * self.seconds),
                 by: identity("node/2")?,
-                source: Source { node: 2, address: String::new() },
-                action: Action::Reconcile(entry),
+                source: Source { node: 2, address: String::new() }.into(),
+                action: Grown::Released(Action::Reconcile(entry)),
             };
             text.push(super::describe(&self.commit(&command)?));
         }
@@ -140,21 +140,21 @@ impl Script {
         decide: impl FnOnce(
             &crate::state::memory::Memory,
             &PendingEntries<'_>,
-            &Circumstances<'_>,
+            &Situation<'_>,
         ) -> Outcome<Result<JournalEvent, DegradedOutcome>>,
     ) -> Outcome {
         let own = self.own(call.node);
         let others = self.journals.iter().filter(|(node, _)| **node != call.node);
         let told: Vec<JournalEntry> = others.flat_map(|(_, journal)| journal.entries.clone()).collect();
         let source = Source { node: call.node, address: "192.0.2.7".to_owned() };
-        let circumstances = Circumstances {
+        let situation = Situation {
             request: call.request,
             drawn: call.drawn,
-            source: &source,
+            source: &source.into(),
             quorum_age_ms: Some(5_000),
             position: LogPosition { term: 1, index: self.index },
         };
-        let verdict = decide(&self.state, &PendingEntries { own: &own, from_peers: &told }, &circumstances)?;
+        let verdict = decide(&self.state, &PendingEntries { own: &own, from_peers: &told }, &situation)?;
         Ok(match verdict {
             Err(DegradedOutcome::Journalled(entry)) => format!("again: {}", describe(&entry.what)),
             Err(DegradedOutcome::Closed) => "closed".to_owned(),

@@ -1,13 +1,13 @@
 //! The commands of the script `backup`.
 
 use goldenscript::ArgumentConsumer;
+use strongroom_values::ids::{ClusterId, Timestamp};
 use uuid::Uuid;
 
 use super::{Outcome, keyring, node, optional, required};
 use crate::cluster::backup::{BackupPoint, DrillOutcome, RestoreCluster, backup_records};
 use crate::command::{Action, BackupAction};
 use crate::state::memory::Memory;
-use crate::values::ids::{ClusterId, Timestamp};
 
 pub(super) fn action(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
     let backup = BackupPoint { index: 5, at: Timestamp(7) };

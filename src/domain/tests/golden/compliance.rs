@@ -3,22 +3,21 @@
 use std::fmt::Write as _;
 
 use goldenscript::ArgumentConsumer;
+use strongroom_values::ids::{KeyId, RequestId, Timestamp, UserName};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, VolumeKind,
+};
 
 use super::{Outcome, at, id, ids, optional, or_none, required};
 use crate::command::{
     Action, Contact, DecideExemption, ImportOutcome, RequestExemption, SetPolicy, UploadOutcome,
 };
 use crate::compliance::ExemptionRuling;
-use crate::latest::Bundle;
-use crate::machines::inventory::{Description, ImportedMachine};
-use crate::machines::reported::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, VolumeKind,
-};
 use crate::machines::reported::{DeviceError, DevicePolicy, MachineReport, Merged, ReportTime, VolumeReport};
 use crate::reports::judged::JudgedMachine;
-use crate::reports::{MachineFilter, MachineQuery, ReportKind, lookup};
+use crate::reports::{Bundle, MachineFilter, MachineQuery, ReportKind, lookup};
 use crate::state::memory::Memory;
-use crate::values::ids::{KeyId, RequestId, Timestamp, UserName};
 
 pub(super) fn put(args: &mut ArgumentConsumer<'_>, told: Timestamp) -> Outcome<Action> {
     let mut reports = Vec::new();

@@ -1,13 +1,13 @@
 //! The commands of the script `enrolment`. `key=` numbers an enrolment key, and `pair=` the key pair of a device.
 
 use goldenscript::ArgumentConsumer;
+use strongroom_values::ids::EnrolmentKeyId;
 use uuid::Uuid;
 
 use super::{Outcome, optional, required};
 use crate::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope, is_enrolled};
 use crate::command::Action;
 use crate::state::memory::Memory;
-use crate::values::ids::EnrolmentKeyId;
 
 pub(super) fn create(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
     let scope = match (optional(args, "machine")?, optional(args, "known")?) {

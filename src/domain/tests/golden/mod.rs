@@ -62,14 +62,17 @@ use std::str::FromStr;
 
 use goldenscript::ArgumentConsumer;
 use serde_json::Value;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{ClusterId, Identity, JournalPlace, KeyId, LogPosition, RequestId, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::sealed::{Fingerprint, Sealed};
 use uuid::Uuid;
 
 use crate::access::approvals::reveal::DecideApproval;
 use crate::access::credentials::source::Source;
-use crate::apply::{apply, sealed_digest};
-use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
-use crate::audit::line::render;
-use crate::audit::{AuditRecord, ChainHead, follow};
+use crate::apply::sealed_digest;
+use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
+use crate::audit::{AuditRecord, follow};
 use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::command::{
     Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, Escrow, EscrowAnswer, Escrowed, ImportedKey,
@@ -77,12 +80,9 @@ use crate::command::{
 };
 use crate::keys::rotation;
 use crate::reports::lookup;
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
-use crate::values::ids::{ClusterId, Identity, KeyId, RequestId, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::sealed::{Fingerprint, Sealed};
+use crate::testing::apply;
 
 mod alone;
 
@@ -263,8 +263,9 @@ impl Script {
             request: RequestId(id(args, "request")?.unwrap_or(Uuid::from_u128(self.requests))),
             at: at(self.seconds),
             by: identity(args.take_key("by").unwrap_or(by))?,
-            source: Source { node: 1, address: args.take_key("address").unwrap_or("192.0.2.7").to_owned() },
-            action: action(args)?,
+            source: Source { node: 1, address: args.take_key("address").unwrap_or("192.0.2.7").to_owned() }
+                .into(),
+            action: action(args)?.into(),
         };
         let mut reply = self.commit(&command)?;
         for _ in 1..times {
@@ -354,11 +355,11 @@ impl Script {
 
     /// The audit trail, in the words of its export.
     fn audit(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
-        let records = lookup::audit(&self.state, 0, lookup::AUDIT_PAGE_MAX)?;
+        let records = AuditRecord::after(&self.state, 0, lookup::AUDIT_PAGE_MAX)?;
         assert_eq!(follow(&records, ChainHead::default())?, lookup::heads(&self.state)?.audit);
         let mut text = String::new();
         for record in records.into_iter().skip(optional(args, "after")?.unwrap_or(0)) {
-            let line: Value = serde_json::from_str(&render(&record))?;
+            let line: Value = serde_json::from_str(&record.line())?;
             let (event, details) = (line["event"].as_str().unwrap_or_default(), details(&line["details"]));
             let AuditRecord { sequence, at, by, position, .. } = record;
             writeln!(text, "{sequence} {at} {by} index={} {event}{details}", position.index)?;

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use goldenscript::ArgumentConsumer;
+use strongroom_values::ids::Timestamp;
 
 use super::{Outcome, at, optional, required};
 use crate::audit::query::{Filter, Window};
@@ -12,7 +13,6 @@ use crate::reports::{
     AuditedRequest, Cell, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind, lookup,
 };
 use crate::state::memory::Memory;
-use crate::values::ids::Timestamp;
 
 pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Timestamp) -> Outcome {
     let kind: ReportKind = required(args, "report")?;
@@ -43,7 +43,7 @@ pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Times
     let mut rows: Vec<Vec<Cell>> = Vec::new();
     for machine in state.all::<MachineRecord>()? {
         if only.as_ref().is_none_or(|only| machine.id.as_str() == only) {
-            rows.extend(report.add_machine(&crate::latest::Bundle::read(state, machine)?));
+            rows.extend(report.add(&crate::reports::Bundle::read(state, machine)?));
         }
     }
     rows.extend(report.finish());
@@ -63,8 +63,10 @@ fn recovery_audit(state: &Memory, args: &mut ArgumentConsumer<'_>) -> Outcome {
     let mut window = Window { after: 0, to: head }.within(state, &begin)?;
     let mut rows = Vec::new();
     while !window.is_empty() {
-        let page = window.next_page(state, &Filter::default(), false)?;
-        for request in page.iter().filter_map(AuditedRequest::of).filter(|request| request.matches(&filter)) {
+        let page = window.next_records(state, &Filter::default(), false)?;
+        for request in
+            page.iter().filter_map(AuditedRequest::in_record).filter(|request| request.matches(&filter))
+        {
             rows.push(request.row(lookup::key(state, request.key_id)?.map(|key| key.kind)));
         }
     }
@@ -73,7 +75,7 @@ fn recovery_audit(state: &Memory, args: &mut ArgumentConsumer<'_>) -> Outcome {
 
 fn words<T>(
     text: Option<&str>,
-    parse: impl Fn(&str) -> Result<T, crate::values::ids::Invalid>,
+    parse: impl Fn(&str) -> Result<T, strongroom_values::ids::Invalid>,
 ) -> Outcome<Vec<T>> {
     let words = text.unwrap_or_default().split('/').filter(|word| !word.is_empty());
     Ok(words.map(parse).collect::<Result<_, _>>()?)

@@ -1,12 +1,12 @@
 //! Commands about keys that were lost.
 
 use goldenscript::ArgumentConsumer;
+use strongroom_values::ids::{KeyId, LogPosition};
+use strongroom_values::key_state::KeyState;
 
 use super::{Outcome, at, escrow, id, identity, optional, refused};
 use crate::command::{Action, Escrow, SalvageOutcome, SalvagedKey};
-use crate::keys::{KeyHistory, KeyRecord, KeyState};
-use crate::state::LogPosition;
-use crate::values::ids::KeyId;
+use crate::keys::{KeyHistory, KeyRecord};
 
 pub(super) fn salvage(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
     let Action::Escrow(Escrow {

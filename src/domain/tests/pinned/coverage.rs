@@ -4,19 +4,21 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
+use strongroom_values::deposit::Renaming;
 
 use super::replica::ByteReplica;
 use crate::access::changes::{AccessAction, MachineChange};
 use crate::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
 use crate::access::credentials::invitations::{InvitationAction, Invitee, Seat};
 use crate::access::credentials::source::SignInWay;
+use crate::audit::AuditRecord;
 use crate::audit::journal::JournalEvent;
 use crate::audit::notify::NotifyAction;
 use crate::cluster::recipients::RecipientChange;
-use crate::command::filing::{Correction, Filing, Renaming};
+use crate::command::filing::{Correction, Filing};
 use crate::command::{Action, BackupAction};
 use crate::compliance::ExemptionRuling;
-use crate::latest::{AddedAction, AddedEvent, AnyAction, AuditRecord};
+use crate::latest::{AddedAction, AddedEvent, AnyAction};
 use crate::salvage::Change;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;

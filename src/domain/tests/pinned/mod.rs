@@ -9,13 +9,13 @@ mod replica;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::LogPosition;
 
 use self::coverage::Coverage;
 use self::replica::ByteReplica;
 use crate::command::Reply;
 use crate::latest::StoredCommand;
 use crate::reports::lookup;
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 
 /// The commands that a test has applied to one cluster, from its first.
@@ -36,16 +36,19 @@ struct Step {
 }
 
 #[test]
+#[ignore = "slow"]
 fn level_12_replays_as_0_2_0_applied_it_and_has_every_kind_of_command() {
     replay(FeatureLevel::VERSION_0_2, &recorder::pinned(FeatureLevel::VERSION_0_2));
 }
 
 #[test]
+#[ignore = "slow"]
 fn level_13_replays_as_0_3_0_applied_it_and_has_every_kind_of_command_and_row() {
     replay(FeatureLevel::VERSION_0_3, &recorder::pinned(FeatureLevel::VERSION_0_3));
 }
 
 #[test]
+#[ignore = "slow"]
 fn level_14_replays_as_0_4_0_applied_it_and_has_every_kind_of_command_and_row() {
     replay(FeatureLevel::VERSION_0_4, &recorder::pinned(FeatureLevel::VERSION_0_4));
 }

@@ -10,15 +10,14 @@ use std::path::{Path, PathBuf};
 use std::{env, thread};
 
 use data_encoding::BASE64;
+use strongroom_values::ids::{LogPosition, Role};
 
 use super::replica::ByteReplica;
 use super::{Log, Step, decode, encode, replay};
-use crate::command::{Action, Reply};
-use crate::latest::{Command, StoredCommand};
-use crate::state::LogPosition;
+use crate::command::{Action, Command, Reply};
+use crate::latest::StoredCommand;
 use crate::state::features::FeatureLevel;
 use crate::testing;
-use crate::values::ids::Role;
 
 /// Most bytes that are recorded of one test. This bounds the size of the file, and the time of its replay.
 const TEST_MAX_BYTES: u64 = 384 * 1024;
@@ -109,7 +108,7 @@ fn steps(recorded: &[Recorded]) -> Vec<Step> {
             continue;
         }
         if apply(*position, command) == Reply::Initialized && stays_below {
-            apply(*position, &Command::from(&testing::command(0, Role::Node, raise.clone())));
+            apply(*position, &testing::command(0, Role::Node, raise.clone()));
         }
     }
     steps

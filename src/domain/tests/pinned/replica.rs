@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::LogPosition;
+
 use super::{decode, encode};
-use crate::command::Reply;
-use crate::latest::Command;
+use crate::command::{Command, Reply};
 use crate::state::features::ReviewRecord;
-use crate::state::{LogPosition, Row, Rows, State, StateError};
-use crate::values::digest::Canonical;
+use crate::state::{Row, Rows, State, StateError};
 
 #[derive(Default)]
 pub struct ByteReplica {

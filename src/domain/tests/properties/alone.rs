@@ -4,21 +4,22 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp};
 use uuid::Uuid;
 
 use crate::access::approvals::reveal::DecideApproval;
 use crate::access::credentials::source::Source;
 use crate::access::disclosure::RevealRequest;
-use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
-use crate::audit::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent, JournalPlace};
-use crate::audit::{AuditEvent, AuditRecord, ChainHead, follow};
+use crate::audit::journal::degraded::{PendingEntries, Situation, judge_approval, judge_reveal};
+use crate::audit::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent};
+use crate::audit::{AuditEvent, AuditRecord, follow};
 use crate::command::{Action, Command, Reply, Reveal, SetPolicy};
 use crate::reports::lookup;
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
+use crate::state::growth::Grown;
 use crate::state::memory::Memory;
 use crate::testing::{TestReplica, command, escrow, identity};
-use crate::values::ids::{Identity, KeyId, RequestId, Role, Timestamp};
 
 /// The number of nodes without a quorum.
 const NODES: usize = 2;
@@ -147,10 +148,10 @@ impl Outage {
         let node = &mut self.nodes[at];
         let source = Source { node: at as u64 + 1, address: String::new() };
         let pending = PendingEntries { own: &node.journal, from_peers: &told };
-        let circumstances = Circumstances {
+        let situation = Situation {
             request: call.request,
             drawn: call.drawn,
-            source: &source,
+            source: &source.into(),
             quorum_age_ms: None,
             position: LogPosition { term: 1, index: 4 },
         };
@@ -158,9 +159,11 @@ impl Outage {
         let verdict = match &call.kind {
             CallKind::Recover(reason) => {
                 let asked = RevealRequest { by, key_id: KEY, user: None, reason: REASONS[*reason], at: now };
-                decide_reveal(&node.replica, &pending, &circumstances, &asked)
+                judge_reveal(&node.replica, &pending, &situation, &asked, &mut None)
             }
-            CallKind::Decide(what) => decide_approval(&node.replica, &pending, &circumstances, by, now, what),
+            CallKind::Decide(what) => {
+                judge_approval(&node.replica, &pending, &situation, by, now, what, &mut None)
+            }
         };
         if let Ok(what) = verdict.unwrap() {
             let place =
@@ -302,10 +305,10 @@ proptest! {
         prop_assert_eq!(follow(&records, ChainHead::default()), Ok(head));
         let mut on_record: BTreeMap<JournalPlace, usize> = BTreeMap::new();
         for record in &records {
-            if let AuditEvent::RevealReconciled { place, .. }
-            | AuditEvent::ApprovalAskReconciled { place, .. }
-            | AuditEvent::ApprovalDecisionReconciled { place, .. }
-            | AuditEvent::RevealRepeated { place, .. } = &record.event
+            if let Grown::Released(AuditEvent::RevealReconciled { place, .. })
+            | Grown::Released(AuditEvent::ApprovalAskReconciled { place, .. })
+            | Grown::Released(AuditEvent::ApprovalDecisionReconciled { place, .. })
+            | Grown::Released(AuditEvent::RevealRepeated { place, .. }) = &record.event
             {
                 *on_record.entry(*place).or_default() += 1;
             }

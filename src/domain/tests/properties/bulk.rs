@@ -1,19 +1,18 @@
 //! A batch of escrows in one entry gives the same result as the escrows one by one.
 
 use proptest::prelude::*;
+use strongroom_values::ids::{KeyId, LogPosition, RequestId, Role, Timestamp};
 use uuid::Uuid;
 
 use super::commands::{batch, batch_of_one_keyring, commands};
 use super::play;
-use crate::apply::apply;
 use crate::command::{Action, BatchedEscrow, Command, EscrowAnswer, Reply};
 use crate::keys::sources::IndexProgress;
 use crate::reports::lookup;
+use crate::state::State as _;
 use crate::state::features::{FeatureLevel, FeatureLevelRecord};
 use crate::state::memory::Memory;
-use crate::state::{LogPosition, State as _};
-use crate::testing::command;
-use crate::values::ids::{KeyId, RequestId, Role, Timestamp};
+use crate::testing::{apply, command};
 
 /// The state after `commands`, at a `level` that allows batches.
 fn state_after(commands: &[Command], level: FeatureLevel) -> Memory {

@@ -2,14 +2,22 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use strongroom_values::ids::{
+    ClusterId, Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp,
+};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::compliance;
 use crate::access::approvals::reveal::DecideApproval;
 use crate::access::credentials::source::Source;
-use crate::apply::{apply, sealed_digest};
+use crate::apply::sealed_digest;
 use crate::audit::journal::{
-    DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
+    DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge,
 };
 use crate::cluster::KeyringRecord;
 use crate::command::{
@@ -17,17 +25,11 @@ use crate::command::{
     RecoverCluster, RemoveNode, RequestExemption, Reseal, ResealedKey, Reveal, SalvagedKey, SetPolicy,
 };
 use crate::compliance::{Exemption, ExemptionRuling};
-use crate::keys::{KeyHistory, KeyRecord, KeyState};
-use crate::machines::inventory::{Description, ImportedMachine};
+use crate::keys::{KeyHistory, KeyRecord};
 use crate::reports::lookup;
-use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
-use crate::testing::{self, initialize, keyring, node};
-use crate::values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::sealed::{Fingerprint, Sealed};
-use crate::values::secrets::SecretKind;
+use crate::testing::{self, apply, initialize, keyring, node};
 
 /// One of a few names, so that commands often concern the same things.
 fn name(prefix: &str, number: u8) -> String {
@@ -436,8 +438,8 @@ fn command() -> impl Strategy<Value = Command> {
                 request: RequestId(Uuid::from_u128(request)),
                 at: Timestamp(at),
                 by,
-                source: Source { node: 1, address: String::new() },
-                action,
+                source: Source { node: 1, address: String::new() }.into(),
+                action: action.into(),
             }
         },
     )
@@ -490,7 +492,7 @@ pub(in crate::tests) fn commands() -> impl Strategy<Value = Vec<Command>> {
         let (mut state, mut commands) = (Memory::new(), Vec::new());
         for (mut command, fits) in std::iter::once((first, false)).chain(drawn) {
             if fits {
-                command.action = as_proposed(&state, command.action);
+                command.action = as_proposed(&state, command.action.released().unwrap().clone()).into();
             }
             let position = LogPosition { term: 1, index: 1 + commands.len() as u64 };
             apply(&mut state, position, &command).unwrap();

@@ -3,18 +3,19 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, Status, VolumeKind,
+};
 use uuid::Uuid;
 
 use crate::command::{Action, Contact, Reply, UploadOutcome};
 use crate::compliance::{
-    CompliancePolicy, Evidence, Exemption, ExemptionGrant, ExemptionRequest, KeyFacts, Status, findings,
-    verdict,
+    CompliancePolicy, Evidence, Exemption, ExemptionGrant, ExemptionRequest, KeyFacts, findings, verdict,
 };
 use crate::machines::reported::history::{AGAIN_MAX, CHANGES_MAX, HISTORY_MAX_DAYS, around, as_of};
 use crate::machines::reported::record::CLOCK_AHEAD_MAX_MS;
-use crate::machines::reported::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
-};
 use crate::machines::reported::{
     Code, ComplianceChange, ComplianceRecord, DeviceError, DevicePolicy, HistoryIndex, MachineReport, Merged,
     Moment, ReportMerger, ReportTime, StateAt, VolumeReport,
@@ -24,8 +25,6 @@ use crate::state::Table;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
 use crate::testing::TestReplica;
-use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
-use crate::values::tally::DAY_MS;
 
 /// A stamp later than the time of any report, so that every time is credible.
 const LATER: Timestamp = Timestamp(10_000 * DAY_MS);

@@ -7,29 +7,32 @@ pub(super) mod compliance;
 mod names;
 mod rotation;
 
-use self::commands::commands;
 use proptest::prelude::*;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{KeyId, LogPosition, Role};
+use strongroom_values::key_state::KeyState;
 
+use self::commands::commands;
 use crate::access::approvals::reveal::{Approval, UsedApproval};
 use crate::access::disclosure::tallies::{DenialTally, RevealTally};
-use crate::apply::apply;
 use crate::audit::journal::ReconciledEntry;
-use crate::audit::{AuditEvent, AuditRecord, ChainHead, Heads, follow};
+use crate::audit::{AuditEvent, AuditRecord, Heads, follow};
 use crate::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
 use crate::command::requests::{RequestRow, RequestSlot};
 use crate::command::{
     Action, Command, Escrow, EscrowAnswer, Escrowed, ImportOutcome, Reply, SalvageOutcome, UploadOutcome,
 };
 use crate::compliance::{CompliancePolicyRecord, Exemption};
-use crate::keys::{KeyHistory, KeyRecord, KeyState, MachineKey};
+use crate::keys::{KeyHistory, KeyRecord, MachineKey};
 use crate::machines::reported::{ComplianceChange, ComplianceRecord, Merged};
 use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::{self, Operation, PolicyRecord};
 use crate::reports::lookup;
+use crate::state::Table;
 use crate::state::features::{FeatureLevel, FeatureLevelRecord};
+use crate::state::growth::Grown;
 use crate::state::memory::Memory;
-use crate::state::{LogPosition, Table};
-use crate::values::ids::{KeyId, Role};
+use crate::testing::apply;
 
 /// Applies `commands` as the entries from `index` on.
 fn play(state: &mut Memory, index: u64, commands: &[Command]) -> Vec<Reply> {
@@ -118,7 +121,7 @@ fn repeated(mut reply: Reply, keys: &[KeyRecord]) -> Reply {
 
 /// Every escrow in a command with its answer; none if the whole command was refused.
 fn escrows<'a>(command: &'a Command, reply: &Reply) -> Vec<(&'a Escrow, EscrowAnswer)> {
-    match (&command.action, reply) {
+    match (command.action.released().unwrap(), reply) {
         (Action::Escrow(escrow) | Action::EscrowPending(escrow), Reply::Escrowed(escrowed)) => {
             vec![(escrow, EscrowAnswer::Escrowed(escrowed.clone()))]
         }
@@ -166,7 +169,7 @@ proptest! {
             prop_assert_eq!(state.counts(), counted);
             prop_assert_eq!(&state.all::<KeyRecord>().unwrap(), &keys);
             // The leader checks the progress of its own steps before it goes on.
-            if !matches!(command.action, Action::Reseal(_) | Action::DropDataKeys(_)) {
+            if !matches!(command.action, Grown::Released(Action::Reseal(_)) | Grown::Released(Action::DropDataKeys(_))) {
                 prop_assert_eq!(repeated(second, &keys), repeated(first, &keys));
             }
         }
@@ -180,9 +183,9 @@ proptest! {
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             for old in before {
                 let new = lookup::key(&state, old.id).unwrap().unwrap();
-                prop_assert!(may_follow(old.state, new.state, &command.action, old.id), "{:?}", command.action);
+                prop_assert!(may_follow(old.state, new.state, command.action.released().unwrap(), old.id), "{:?}", command.action);
                 let KeyRecord { sealed, sealed_package, volume, .. } = new.clone();
-                let adopted = !matches!(command.action, Action::Reseal(_))
+                let adopted = !matches!(command.action, Grown::Released(Action::Reseal(_)))
                     && lookup::feature_level(&state).unwrap() >= FeatureLevel::NAMES;
                 if adopted {
                     // A package came later, or the device's own name for the volume.
@@ -254,7 +257,7 @@ proptest! {
                 new += outcomes.iter().filter(|outcome| **outcome == SalvageOutcome::Kept).count();
             }
             prop_assert_eq!(state.count(Table::Key), before.count(Table::Key) + new);
-            match (&command.action, reply) {
+            match (command.action.released().unwrap(), reply) {
                 (Action::Escrow(_) | Action::EscrowPending(_), Reply::OldDataKey { .. }) => {
                     prop_assert_eq!(state.count(Table::Request), before.count(Table::Request));
                 }
@@ -292,7 +295,7 @@ proptest! {
             let before = lookup::heads(&state).unwrap();
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             let Reply::Revealed(shown) = reply else { continue };
-            let Action::Reveal(reveal) = &command.action else { panic!("{:?} revealed a key", command.action) };
+            let Grown::Released(Action::Reveal(reveal)) = &command.action else { panic!("{:?} revealed a key", command.action) };
             prop_assert!(policy::allows(command.by.role, Operation::Recover));
             let key = lookup::key(&state, reveal.key_id).unwrap().unwrap();
             let machine = lookup::machine(&state, &key.machine).unwrap().unwrap();
@@ -310,11 +313,11 @@ proptest! {
             }
             let followed = lookup::policy(&state).unwrap();
             if shown.position.index == index && followed.needs_approval(&machine.id) {
-                let record = lookup::audit(&state, shown.audit_sequence - 2, 1).unwrap().remove(0);
-                let AuditEvent::ApprovalUsed { granted_by, .. } = record.event else { panic!("unapproved") };
+                let record = AuditRecord::after(&state, shown.audit_sequence - 2, 1).unwrap().remove(0);
+                let Grown::Released(AuditEvent::ApprovalUsed { granted_by, .. }) = record.event else { panic!("unapproved") };
                 prop_assert_ne!(granted_by.person(), command.by.person());
             }
-            let record = lookup::audit(&state, shown.audit_sequence - 1, 1).unwrap().remove(0);
+            let record = AuditRecord::after(&state, shown.audit_sequence - 1, 1).unwrap().remove(0);
             prop_assert_eq!((record.by, record.position), (command.by.clone(), shown.position));
             // A new entry reveals the key with a new record, a repeated one with the old record.
             prop_assert_eq!(shown.position.index == index, shown.audit_sequence > before.audit.sequence);

@@ -3,6 +3,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 use uuid::Uuid;
 
 use super::compliance;
@@ -14,7 +15,6 @@ use crate::policy::Domains;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::testing::{self, TestReplica};
-use crate::values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 
 /// The names of two machines, volumes and people.
 const MACHINES: [&[&str]; 2] = [

@@ -4,16 +4,18 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
+use strongroom_values::ids::{KeyId, Role, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
 
 use crate::command::{Action, Command, ConfirmKey, Escrow, Reply, Reveal};
+use crate::keys::KeyRecord;
 use crate::keys::rotation::PENDING_PER_VOLUME_MAX;
-use crate::keys::{KeyRecord, KeyState};
 use crate::machines::MachineRecord;
 use crate::reports::lookup::{self, Query};
 use crate::state::features::FeatureLevel;
+use crate::state::growth::Grown;
 use crate::testing::{TestReplica, command, escrow, identity, machine};
-use crate::values::ids::{KeyId, Role, Timestamp};
-use crate::values::refusal::Refusal;
 
 /// Volumes of the device.
 const VOLUMES: [&str; 2] = ["C:", "D:"];
@@ -256,7 +258,7 @@ proptest! {
             let replaced = matches!(&reply, Reply::Refused(Refusal::Conflict(why)) if why.contains("was replaced"));
             let expected = matches!(reply, Reply::Escrowed(_) | Reply::KeyConfirmed(_)) || replaced;
             prop_assert!(expected, "{:?}", reply);
-            if !matches!(command.action, Action::EscrowPending(_)) {
+            if !matches!(command.action, Grown::Released(Action::EscrowPending(_))) {
                 prop_assert_eq!(sim.machine().rotation_owed_since, None);
             }
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
 use strongroom_domain::audit::notify::GivenUp;
-use strongroom_domain::values::ids::RequestId;
+use strongroom_values::ids::RequestId;
 use tokio::time::Instant;
 
 use super::audience;

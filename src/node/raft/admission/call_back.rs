@@ -19,10 +19,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::{CallBackRequest, CallBackResponse};
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::duties::report;

@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use strongroom_domain::latest::AnyAction;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::NodeId;
 
 use crate::raft::error::NodeError;
 

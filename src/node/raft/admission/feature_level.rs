@@ -13,8 +13,8 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::NodeStatus;
+use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::duties::{Failure, report};

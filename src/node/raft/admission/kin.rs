@@ -15,13 +15,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use openraft::Instant as _;
 use strongroom_domain::apply::NODE_ADDRESS_MAX_BYTES;
-use strongroom_domain::cluster::lineage::{Lineage, Origin, Standing, may_represent_related_cluster};
-use strongroom_domain::values::ids::{ClusterId, Invalid, NodeId};
-use strongroom_domain::values::tally::DAY_MS;
+use strongroom_domain::cluster::lineage::{Lineage, may_represent_related_cluster};
 use strongroom_protocol::proto::peer::{DescribeResponse, Introduction};
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_protocol::tls::PeerCertificate;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{ClusterId, Invalid, NodeId};
+use strongroom_values::lineage::{Origin, Standing};
+use strongroom_values::tally::DAY_MS;
 use tokio::time::{Instant, timeout};
 use tonic::Code;
 

@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::metadata::REMOVED_KEY;
 use strongroom_store::directory::{DataDir, RemovalMark};
+use strongroom_values::ids::NodeId;
 use tokio::sync::watch;
 use tonic::Status;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::Stray;
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::NodeId;
 use tokio::time::Instant;
 
 /// How long a stray is reported after it was last met. One that runs is met several times in that period.

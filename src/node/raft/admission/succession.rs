@@ -16,13 +16,14 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use strongroom_domain::audit::Heads;
-use strongroom_domain::cluster::lineage::{Lineage, Origin, PREDECESSORS_MAX, Standing};
+use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::values::ids::{ClusterId, Timestamp};
 use strongroom_store::directory::DataDir;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{ClusterId, Timestamp};
+use strongroom_values::lineage::{Origin, PREDECESSORS_MAX, Standing};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -258,7 +259,7 @@ impl Consensus {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::cluster::lineage::Fork;
+    use strongroom_values::lineage::Fork;
 
     use super::*;
     use crate::server::in_process::{Fixture, until};

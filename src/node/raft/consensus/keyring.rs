@@ -6,8 +6,8 @@ use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange}
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterName, NodeId};
 use strongroom_store::view::View;
+use strongroom_values::ids::{ClusterName, NodeId};
 
 use super::Consensus;
 use crate::raft::error::NodeError;

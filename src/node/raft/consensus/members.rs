@@ -7,7 +7,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
 use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

@@ -33,17 +33,18 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
-use strongroom_domain::access::credentials::revocation::{ListHeading, ListPart, ListRecord};
-use strongroom_domain::command::Action;
-use strongroom_domain::latest::{AddedAction, AnyAction, Command, Source};
+use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord};
+use strongroom_domain::command::{Action, Command};
+use strongroom_domain::latest::{AddedAction, AnyAction, Source};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterId, NodeId, RequestId};
 use strongroom_protocol::tls::{RevocationList, Tls};
 use strongroom_store::directory::DataDir;
 use strongroom_store::quarantine::Quarantine;
 use strongroom_util::opaque::{OpaqueArc, OpaqueWeak};
 use strongroom_util::task::spawn;
+use strongroom_values::certificates::ListHeading;
+use strongroom_values::ids::{ClusterId, NodeId, RequestId};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -258,7 +259,7 @@ impl Consensus {
             let view = self.view()?;
             let related = ListRecord::stored(&view)?.into_iter().filter(|other| list.is_related_to(other));
             // A damaged list must not keep its successor out.
-            related.filter_map(|other| other.read(&view).ok()).collect()
+            related.filter_map(|other| ListPart::join(&view, &other).ok()).collect()
         };
         if self.feature_level()? >= FeatureLevel::VERSION_0_3
             && self.peer_clients().tls().may_revoke_person(list, &earlier)

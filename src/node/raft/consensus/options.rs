@@ -1,7 +1,7 @@
 //! The identity and timing of a node, and openraft's configuration derived from them.
 
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterName, NodeId};
+use strongroom_values::ids::{ClusterName, NodeId};
 
 use crate::metrics::Metrics;
 use crate::raft::error::NodeError;

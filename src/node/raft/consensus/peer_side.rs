@@ -11,10 +11,10 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use strongroom_domain::mutation::Mutation;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
 use strongroom_store::format;
 use strongroom_store::watermark::LogWatermark;
+use strongroom_values::ids::NodeId;
 
 use super::{Consensus, fatal};
 use crate::raft::error::NodeError;

@@ -6,11 +6,10 @@ use std::time::Duration;
 use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_store::metrics::StateWork;
 use strongroom_store::view::View;
+use strongroom_values::ids::{ClusterId, LogPosition, NodeId};
 
 use super::{Consensus, NodeOptions};
 use crate::raft::error::NodeError;

@@ -25,15 +25,13 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{Instant as _, RaftMetrics, RaftTypeConfig};
 use strongroom_domain::mutation::Mutation;
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::NodeId;
-use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::log::LogState;
 use strongroom_store::other_history::OtherHistory;
-use strongroom_store::replaced;
 use strongroom_store::snapshot::Snapshots;
 use strongroom_store::watermark::{LogWatermark, RecoveringNote, Shortfall};
+use strongroom_store::{StoreError, replaced};
+use strongroom_values::ids::{LogPosition, NodeId};
 use tokio::time::sleep;
 
 use super::recovering::request_readmission_of;

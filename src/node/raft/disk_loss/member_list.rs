@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_store::directory::DataDir;
+use strongroom_values::ids::{ClusterId, NodeId};
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;

@@ -56,13 +56,11 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use strongroom_domain::command::Action;
 use strongroom_domain::mutation::Mutation;
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_protocol::proto::peer::ReadmitRequest;
-use strongroom_store::StoreError;
-use strongroom_store::format;
 use strongroom_store::watermark::Shortfall;
+use strongroom_store::{StoreError, format};
+use strongroom_values::ids::{LogPosition, NodeId, Timestamp};
 use tokio::time::{sleep, timeout};
 
 use super::member_list::listed_members;

@@ -17,8 +17,7 @@ use openraft::errors::RaftError;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::raft::VoteRequest;
 use openraft::storage::RaftStateMachine;
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::{LogPosition, NodeId};
 
 use crate::raft::now;
 use crate::raft::storage::log_store::log_id;

@@ -12,8 +12,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_store::digest::{Digest, DigestValue};
+use strongroom_values::ids::NodeId;
 
 /// The result of the last comparison of this node's state with those of the voters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

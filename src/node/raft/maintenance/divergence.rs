@@ -46,10 +46,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_store::digest::Digest;
 use strongroom_store::quarantine::{Cause, Quarantine, Stage};
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::SnapshotChunk;
 use strongroom_store::policy::space_for_snapshot;
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_store::{StoreError, format};
+use strongroom_values::ids::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;

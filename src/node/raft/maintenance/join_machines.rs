@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
+use strongroom_domain::apply;
 use strongroom_domain::apply::{
-    self, MachineMigration, REVIEWED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES,
-    sealed_digest,
+    MachineMigration, REVIEWED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_digest,
 };
 use strongroom_domain::command::{Action, Reply, ResealedKey, ReviewedMachine};
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
@@ -18,8 +18,9 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::{FeatureLevel, ReviewRecord};
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::sealed::sealed_bytes;
+use strongroom_values::ids::MachineId;
+use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
+use strongroom_values::sealed::sealed_bytes;
 use tokio::time::sleep;
 
 use crate::raft::consensus::Consensus;

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{KeyId, Timestamp};
+use strongroom_values::ids::{KeyId, Timestamp};
 use tokio::time::Instant;
 
 use crate::duties::{Failure, Next};

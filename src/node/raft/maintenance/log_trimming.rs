@@ -16,9 +16,9 @@ use std::time::Duration;
 use strongroom_domain::salvage::LastErasure;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::clock::now;
 use strongroom_store::StoreError;
+use strongroom_values::ids::Timestamp;
 
 use crate::duties::{Next, Schedule};
 use crate::raft::consensus::{Consensus, fatal};

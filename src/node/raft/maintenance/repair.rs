@@ -6,11 +6,11 @@
 use std::future::{Future, pending};
 use std::time::Duration;
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_store::StoreError;
 use strongroom_store::digest::Digest;
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_util::task::{pass_on_join_error, passing_on_panics, spawn, spawn_blocking};
+use strongroom_values::ids::NodeId;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;

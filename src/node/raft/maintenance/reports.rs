@@ -1,10 +1,10 @@
 //! Reads this node's replica for reports: all rows as of the same index, with or without a quorum.
 
-use strongroom_domain::state::{LogPosition, Table};
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_domain::state::Table;
 use strongroom_store::census::CensusFile;
 use strongroom_store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_store::spool::{Spool, Spools};
+use strongroom_values::ids::{LogPosition, Timestamp};
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;

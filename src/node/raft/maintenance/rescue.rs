@@ -13,13 +13,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use strongroom_domain::state::StateError;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::tls::Tls;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::quarantine::{Cause, Quarantine, Stage};
 use strongroom_store::snapshot::Snapshots;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, sleep};
 
 use crate::metrics::RaftMetrics;

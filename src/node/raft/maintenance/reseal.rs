@@ -28,13 +28,13 @@ use strongroom_domain::access::credentials::invitations::InvitationAction;
 use strongroom_domain::apply::{RESEAL_ROWS_MAX, sealed_digest};
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
 use strongroom_domain::cluster::{KeyringRecord, ResealRecord};
-use strongroom_domain::command::{Action, Reply, Reseal, ResealedKey};
+use strongroom_domain::command::{Action, Command, Reply, Reseal, ResealedKey};
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::latest::{Command, Source};
+use strongroom_domain::latest::Source;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Identity, KeyId, RequestId};
-use strongroom_domain::values::refusal::Refusal;
+use strongroom_values::ids::{Identity, KeyId, RequestId};
+use strongroom_values::refusal::Refusal;
 use tokio::time::{Instant, sleep};
 
 use crate::duties::Next;
@@ -368,12 +368,11 @@ fn log_pass(pass: &ResealRecord) {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::keys::KeyState;
-    use strongroom_domain::state::LogPosition;
-    use strongroom_domain::values::ids::Timestamp;
-    use strongroom_domain::values::sealed::Sealed;
-    use strongroom_domain::values::secret::Secret;
-    use strongroom_domain::values::secrets::SecretKind;
+    use strongroom_values::ids::{LogPosition, Timestamp};
+    use strongroom_values::key_state::KeyState;
+    use strongroom_values::sealed::Sealed;
+    use strongroom_values::secret::Secret;
+    use strongroom_values::secrets::SecretKind;
     use uuid::Uuid;
 
     use super::*;

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_protocol::proto::peer::{DigestAt, DigestsRequest, DigestsResponse};
 use strongroom_store::digest::{Digest, DigestValue, MILESTONES_MAX};
+use strongroom_values::ids::{LogPosition, NodeId, Timestamp};
 use tokio::time::{Instant, timeout};
 
 use super::digest_vote::{

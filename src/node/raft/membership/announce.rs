@@ -9,8 +9,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::{AnnounceResponse, Announcement};
+use strongroom_values::ids::NodeId;
 use tokio::time::timeout;
 use tonic::Code;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::MemberProgress;
+use strongroom_values::ids::NodeId;
 use tokio::time::Instant;
 
 use super::super::error::NodeError;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use super::super::error::NodeError;
 use super::Membership;

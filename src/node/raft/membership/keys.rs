@@ -6,13 +6,11 @@ use std::time::Duration;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use strongroom_domain::cluster::NodeRecord;
-use strongroom_domain::command::{Action, AdmitNode, RemoveNode, Reply};
-use strongroom_domain::latest::Command;
+use strongroom_domain::command::{Action, AdmitNode, Command, RemoveNode, Reply};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, RequestId};
 use strongroom_store::view::Transaction;
+use strongroom_values::ids::{LogPosition, NodeId, RequestId};
 use tokio::time::timeout;
 use uuid::Uuid;
 

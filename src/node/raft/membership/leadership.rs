@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::Instant as _;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 use tokio::time::timeout;
 
 use super::Membership;

@@ -40,8 +40,8 @@ use std::fmt;
 use std::time::Duration;
 
 use strongroom_domain::latest::Source;
-use strongroom_domain::values::ids::{Identity, NodeId, Timestamp};
 use strongroom_protocol::proto::{self, MemberProgress};
+use strongroom_values::ids::{Identity, NodeId, Timestamp};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -14,11 +14,11 @@ use strongroom_domain::latest::{AddedAction, NodePlace};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
-use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_protocol::proto::peer::{AnnounceResponse, Announcement};
 use strongroom_protocol::proto::status_text;
 use strongroom_util::mutex::lock;
 use strongroom_util::shell;
+use strongroom_values::ids::{Invalid, NodeId};
 use tokio::time::Instant;
 use tonic::Code;
 

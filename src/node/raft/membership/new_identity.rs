@@ -8,8 +8,8 @@ use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::command::{Action, AdmitNode, Reply};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_protocol::proto::peer::NewIdentity;
+use strongroom_values::ids::{Invalid, NodeId};
 
 use super::Membership;
 use crate::raft::consensus::KeyringChange;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, sleep};
 
 use super::plan::{ResolvedChange, plan};

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use openraft::ChangeMembers;
-use openraft::EntryPayload;
 use openraft::errors::{ClientWriteError, RaftError};
-use strongroom_domain::values::ids::NodeId;
+use openraft::{ChangeMembers, EntryPayload};
+use strongroom_values::ids::NodeId;
 use tokio::time::timeout;
 
 use super::super::error::NodeError;

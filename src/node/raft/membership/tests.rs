@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use strongroom_domain::cluster::NodeRecord;
-use strongroom_domain::command::{Action, AdmitNode, Reply};
-use strongroom_domain::latest::Command;
+use strongroom_domain::command::{Action, AdmitNode, Command, Reply};
 use tokio::sync::mpsc;
 
 use super::*;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::NodeId;
 
 /// Maximum number of nodes. Further ones are ignored. No cluster ever has nearly as many members.
 const CONTACTS_MAX: usize = 256;

@@ -1,7 +1,7 @@
 //! Errors caused by messages from peers.
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_store::format::FormatError;
+use strongroom_values::ids::NodeId;
 
 use crate::raft::leader::COMMAND_MAX_BYTES;
 

@@ -233,9 +233,9 @@ impl FailureLog {
 mod tests {
     use hyper_util::rt::TokioExecutor;
     use hyper_util::server::conn::auto;
-    use strongroom_domain::values::ids::Role;
     use strongroom_protocol::tls::ca::{FileNames, IssueRequest, Selector, Validity};
     use strongroom_protocol::tls::testing::TestCa;
+    use strongroom_values::ids::Role;
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;
     use tower::ServiceExt as _;

@@ -26,12 +26,12 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
 use strongroom_store::format;
 use strongroom_store::quarantine::QuarantineNote;
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_store::watermark::LogWatermark;
+use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -378,9 +378,8 @@ mod tests {
 
     use openraft::Entry;
     use openraft::entry::EntryPayload;
-    use strongroom_domain::state::LogPosition;
-    use strongroom_domain::values::ids::Role;
     use strongroom_protocol::tls::testing::TestCa;
+    use strongroom_values::ids::{LogPosition, Role};
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;
     use tokio_stream::wrappers::UnboundedReceiverStream;

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::time::Duration;
 
-use strongroom_domain::values::ids::{ClusterId, Identity, NodeId};
 use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use strongroom_protocol::proto::peer::{Acknowledged, DescribeRequest, DescribeResponse};
@@ -18,6 +17,7 @@ use strongroom_store::format::VALUE_MAX_BYTES;
 use strongroom_store::watermark::LogWatermark;
 use strongroom_util::mutex::lock;
 use strongroom_util::net;
+use strongroom_values::ids::{ClusterId, Identity, NodeId};
 use tokio::time::timeout;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;

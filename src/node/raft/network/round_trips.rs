@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::NodeId;
 use tokio::time::Instant;
 
 /// Measurements that are kept for each voter: those of the last six seconds.

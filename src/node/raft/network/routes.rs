@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use strongroom_domain::values::ids::NodeId;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::NodeId;
 
 /// One route at most for each member. Clones share them.
 #[derive(Clone, Default)]

@@ -67,8 +67,8 @@ mod tests {
     };
     use openraft::{Entry, EntryPayload, Membership};
     use serde::de::DeserializeOwned;
-    use strongroom_domain::state::LogPosition;
     use strongroom_store::format;
+    use strongroom_values::ids::LogPosition;
 
     use super::*;
     use crate::raft::storage::log_store::log_id;

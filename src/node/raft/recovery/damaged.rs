@@ -1,10 +1,10 @@
 //! Describes a node whose storage cannot be opened.
 
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_store::StoreError;
 use strongroom_store::quarantine::QuarantineNote;
 use strongroom_store::remains::Remains;
+use strongroom_values::ids::NodeId;
 
 use super::{KnownMembership, Survivor, known_membership};
 use crate::raft::error::NodeError;

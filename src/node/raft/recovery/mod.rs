@@ -22,15 +22,15 @@ use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::command::{Action, Command, RecoverCluster, Reply};
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::Rows;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::{LogPosition, Rows};
-use strongroom_domain::values::ids::{ClusterId, NodeId, Timestamp};
 use strongroom_protocol::proto::peer::{self, DescribeResponse};
 use strongroom_protocol::tls::ExpectedPeer;
 use strongroom_store::StoreError;
 use strongroom_store::format::{self, Payload};
 use strongroom_store::log::StoredVote;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::{ClusterId, LogPosition, NodeId, Timestamp};
 use uuid::Uuid;
 
 pub use self::survey::{Allowed, KnownMembership, Loss, Objection, Survey, SurveyedMember, Survivor};
@@ -274,7 +274,8 @@ impl Storage {
         let next = self.next_position()?;
         let first = LogPosition { term: next.term.max(term_of_the_clock()), ..next };
         let (state_store, membership) = (self.state_store.clone(), sole_voter(id, member)?);
-        let commands: Vec<_> = commands.iter().map(format::encode).collect();
+        let commands: Vec<_> =
+            commands.iter().map(|command| format::encode(&command.stored(FeatureLevel::FIRST))).collect();
         let apply = move || {
             state_store.apply(first, Payload::Membership(&membership))?;
             let commands = Payload::Commands(commands.iter().map(Vec::as_slice).collect());

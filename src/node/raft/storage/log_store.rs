@@ -6,16 +6,14 @@ use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use openraft::alias::CommittedLeaderIdOf;
-use openraft::alias::{EntryOf, VoteOf};
+use openraft::alias::{CommittedLeaderIdOf, EntryOf, VoteOf};
 use openraft::entry::EntryPayload;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{Entry, Membership, OptionalSend, Vote};
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::NodeId;
 use strongroom_store::format::{self, Payload};
 use strongroom_store::log::{self, Log};
+use strongroom_values::ids::{LogPosition, NodeId};
 
 use super::Storage;
 use crate::raft::types::{EncodedCommands, LogId, Member, TypeConfig};

@@ -4,13 +4,11 @@ pub(super) mod blocking;
 pub mod log_store;
 pub mod state_machine;
 
-use std::fmt;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::{fmt, io};
 
-use strongroom_domain::state::LogPosition;
 use strongroom_store::StoreError;
 use strongroom_store::cut_off::CutOff;
 use strongroom_store::directory::DataDir;
@@ -23,6 +21,7 @@ use strongroom_store::snapshot::Snapshots;
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
 use strongroom_store::watermark::{RecoveringNote, Shortfall, WatermarkFile};
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::LogPosition;
 
 use self::blocking::BlockingPolicy;
 use self::log_store::LogStore;

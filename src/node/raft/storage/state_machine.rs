@@ -9,12 +9,11 @@ use openraft::alias::{EntryOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::entry::EntryPayload;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{OptionalSend, Snapshot, SnapshotMeta, StoredMembership};
-use strongroom_store::StoreError;
-use strongroom_store::applied;
 use strongroom_store::format::Payload;
 use strongroom_store::quarantine::QuarantineNote;
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_store::state_store::StateStore;
+use strongroom_store::{StoreError, applied};
 use tokio::time::{Instant, sleep};
 
 use super::Storage;
@@ -258,8 +257,8 @@ mod tests {
     use strongroom_domain::apply::COMPLIANCE_BATCH_MAX;
     use strongroom_domain::command::{Action, Contact};
     use strongroom_domain::testing;
-    use strongroom_domain::values::ids::Role;
     use strongroom_store::format;
+    use strongroom_values::ids::Role;
 
     use super::*;
     use crate::raft::types::EncodedCommands;
@@ -267,7 +266,7 @@ mod tests {
     #[test]
     fn a_group_of_escrows_is_applied_in_place_and_fewer_bytes_of_contacts_are_not() {
         let machines = |count, action| {
-            let command = format::encode(&testing::command(1, Role::Importer, action));
+            let command = format::encode(&testing::logged(&testing::command(1, Role::Importer, action)));
             let payload = EntryPayload::Normal(EncodedCommands(vec![command.into(); count]));
             machines_in(&openraft::Entry { log_id: log_id(Default::default()), payload })
         };

@@ -1,6 +1,6 @@
 //! The keyring: who opens it, rotation, fingerprints, custody.
 
-use strongroom_domain::values::ids::KeyId;
+use strongroom_values::ids::KeyId;
 use uuid::Uuid;
 
 use super::{KeyPlace, secret, shows};

@@ -7,9 +7,9 @@ mod resealed;
 mod sealed;
 mod vectors;
 
-use strongroom_domain::values::ids::{KeyId, MachineId, VolumeId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_values::ids::{KeyId, MachineId, VolumeId};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::{Part, SealContext};

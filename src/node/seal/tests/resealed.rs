@@ -1,8 +1,8 @@
 //! Sealing an escrowed key under the current data key.
 
-use strongroom_domain::keys::{KeyRecord, KeyState};
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_domain::keys::KeyRecord;
+use strongroom_values::ids::{LogPosition, Timestamp};
+use strongroom_values::key_state::KeyState;
 use uuid::Uuid;
 
 use super::{KeyPlace, secret};
@@ -59,7 +59,7 @@ fn what_does_not_open_or_is_not_what_its_fingerprint_says_is_not_sealed_again() 
     let tampered = [
         refused(|key| key.sealed.ciphertext[0] ^= 1),
         refused(|key| key.sealed_package.as_mut().unwrap().ciphertext[0] ^= 1),
-        refused(|key| key.id = strongroom_domain::values::ids::KeyId(Uuid::nil())),
+        refused(|key| key.id = strongroom_values::ids::KeyId(Uuid::nil())),
         refused(|key| key.fingerprint.0[0] ^= 1),
     ];
     for error in tampered {

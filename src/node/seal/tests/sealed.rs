@@ -3,10 +3,10 @@
 use std::sync::LazyLock;
 
 use proptest::prelude::*;
-use strongroom_domain::values::ids::KeyId;
-use strongroom_domain::values::sealed::Sealed;
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_values::ids::KeyId;
+use strongroom_values::sealed::Sealed;
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::{KeyPlace, secret};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use data_encoding::HEXLOWER_PERMISSIVE;
-use strongroom_domain::values::sealed::Sealed;
+use strongroom_values::sealed::Sealed;
 
 use super::{KeyPlace, secret};
 use crate::seal::keyring::Key;

@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::order::Order as _;
 use strongroom_store::StoreError;
 use strongroom_store::remains::Remains;
 use strongroom_util::private_file::directory_of;
+use strongroom_values::order::Order as _;
 
 use crate::backup::{Backup, BackupContents, BackupError, files_in, is_disk};
 use crate::seal::{Keyring, OfflineIdentity};

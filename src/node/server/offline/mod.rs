@@ -11,14 +11,14 @@ use std::path::Path;
 use strongroom_domain::access::approvals::need;
 use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
-pub use strongroom_domain::command::deposit::{LostKey, OpenedKey};
+pub use strongroom_domain::command::opened::{LostKey, OpenedKey};
 use strongroom_domain::keys::{KeyHistory, KeyRecord};
 use strongroom_domain::reports::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
 use strongroom_domain::salvage::LostChange;
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::StoreError;
 use strongroom_store::remains::Remains;
+use strongroom_values::ids::LogPosition;
 
 use super::ServerError;
 use crate::raft::NodeError;

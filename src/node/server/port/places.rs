@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use strongroom_domain::values::ids::Identity;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::Identity;
 use tokio::sync::{Notify, oneshot};
 
 use super::activity::{Activity, Lull};

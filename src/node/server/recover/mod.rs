@@ -23,11 +23,10 @@ use strongroom_config::Config;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::Revealers;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::ClusterId;
-use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, holds_data};
 use strongroom_store::recovery::RecoveryNote;
-use strongroom_store::replaced;
+use strongroom_store::{StoreError, replaced};
+use strongroom_values::ids::ClusterId;
 use uuid::Uuid;
 
 pub use self::damaged::lacks_identity;

@@ -2,18 +2,17 @@
 //! committed only if it changes something.
 
 use strongroom_domain::access::people::accounts::{self, AccessFinder, AccountStatus, ImportedAccount};
-use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
-use strongroom_domain::command::Reply;
-use strongroom_domain::latest::{AddedAction, Answer, AnyAction, Command};
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::latest::{AddedAction, Answer, AnyAction};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Invalid, UserName};
 use strongroom_protocol::proto::{
     self, ImportAccountsRequest, ImportAccountsResponse, ListAccountsRequest, ListAccountsResponse,
 };
 use strongroom_store::view::Transaction;
+use strongroom_values::ids::{Invalid, LogPosition, UserName};
+use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
 
 use crate::raft::{Committed, NodeError, on_own_thread};
 use crate::service::authz::Caller;

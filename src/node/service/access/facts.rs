@@ -3,28 +3,28 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::approvals;
 use strongroom_domain::access::approvals::request::purge_asked_by;
 use strongroom_domain::access::credentials::enrolment::devices_of;
 use strongroom_domain::access::people::leavers::Disabled;
 use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
+use strongroom_domain::access::{MachineAccess, approvals};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::keys::{KeyRecord, KeyState};
 use strongroom_domain::latest::{Cause, ComputerFacts, Reason, SplitRecord};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
 use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyFacts, ListLapsedResponse, MachineFacts, NameFacts,
     PersonFacts,
 };
+use strongroom_values::ids::{MachineId, Timestamp, UserName};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::order::Order as _;
 
 use super::namesakes::namesakes;
 use super::reasons::{self, Assignee};

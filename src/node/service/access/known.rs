@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::search::FoundBy;
-use strongroom_domain::values::ids::{LOCAL_DOMAIN, UserName};
 use strongroom_protocol::proto::SearchRequest;
+use strongroom_values::ids::{LOCAL_DOMAIN, UserName};
 
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};

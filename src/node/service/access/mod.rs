@@ -14,20 +14,20 @@ use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::access::records::devices::TrustLevel;
 use strongroom_domain::access::records::releases::may_return;
-use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::{Correction, Filing};
-use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::latest::{Cause, Command, Computer};
+use strongroom_domain::command::{Action, Command, Reply};
+use strongroom_domain::latest::{Cause, Computer};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{DeviceId, Invalid, LOCAL_DOMAIN, MachineId, UserName};
 use strongroom_protocol::proto::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
     ShowPersonRequest,
 };
 use strongroom_util::shell;
+use strongroom_values::ids::{DeviceId, Invalid, LOCAL_DOMAIN, MachineId, UserName};
+use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
 
 use super::authz::Caller;
 use super::corrections::CORRECTIONS;

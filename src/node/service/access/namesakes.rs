@@ -5,8 +5,8 @@ use strongroom_domain::access::lookup::access;
 use strongroom_domain::access::names::{domain_of, find_by_name, is_same_domain, reported_names};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::typed::lower;
+use strongroom_values::ids::MachineId;
+use strongroom_values::typed::lower;
 
 use crate::service::{Service, ServiceError};
 

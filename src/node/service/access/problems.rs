@@ -1,13 +1,13 @@
 //! The problems of a computer that an officer should resolve. There are three [kinds](Problem).
 
 use strongroom_domain::access::records::devices::TrustLevel;
-use strongroom_domain::keys::KeyState;
 use strongroom_domain::keys::lookup::origin;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::latest::{Cause, Computer, Problem, is_data_drive};
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::KeyId;
 use strongroom_protocol::proto::AccessProblem;
+use strongroom_values::ids::KeyId;
+use strongroom_values::key_state::KeyState;
 
 use super::reasons::Answer;
 use crate::key_cause::Step;

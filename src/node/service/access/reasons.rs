@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use strongroom_domain::access::people::UserNames;
 use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
 use strongroom_domain::latest::{Cause, ComputerFacts, is_data_drive};
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
 use strongroom_protocol::proto::{AccessProblem, KeyAnswer, UserFacts};
+use strongroom_values::ids::{MachineId, Timestamp, UserName};
+use strongroom_values::order::Order as _;
 
 use super::problems;
 use crate::key_cause;

@@ -6,8 +6,8 @@ use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::{ListUnassignedRequest, ListUnassignedResponse, UnassignedMachine};
+use strongroom_values::ids::Timestamp;
 
 use super::facts::PAGE_MACHINES;
 use super::problems::key_that_needs_a_user;

@@ -10,17 +10,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::audit::ChainHead;
+use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::context::{PolicyVersion, approver_of};
 use strongroom_domain::audit::query::{Filter, Window};
-use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::reports::search::list::described_by;
 use strongroom_domain::state::StateError;
-use strongroom_domain::values::ids::{Invalid, NodeId, Timestamp, UserName};
-use strongroom_domain::values::secrets::check_is_none;
-use strongroom_domain::values::typed::lower;
 use strongroom_protocol::proto::audit_part::Part;
 use strongroom_protocol::proto::peer::AuditCheckpointRequest;
 use strongroom_protocol::proto::{
@@ -29,6 +25,10 @@ use strongroom_protocol::proto::{
 };
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_store::view::View;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{Invalid, NodeId, Timestamp, UserName};
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::typed::lower;
 use tokio::time::timeout;
 
 use super::authz::Caller;

@@ -6,9 +6,9 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::values::ids::Timestamp;
-use strongroom_domain::values::tally::HOUR_MS;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::tally::HOUR_MS;
 
 use crate::service::{ServiceError, now};
 

@@ -21,10 +21,10 @@ use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::{ConfirmKeyRequest, Consistency, EscrowRequest};
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::SecretKind;
 use uuid::Uuid;
 
 use self::limit::HourlyLimit;

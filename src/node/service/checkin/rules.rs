@@ -2,18 +2,19 @@
 
 use strongroom_domain::access::credentials::enrolment::{DeviceRecord, devices_of};
 use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
-use strongroom_domain::keys::{KeyRecord, KeyState};
 use strongroom_domain::latest::Computer;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::contact::is_contact_due;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
-use strongroom_domain::values::sealed::Fingerprint;
-use strongroom_domain::values::secrets::SecretKind;
-use strongroom_domain::values::tally::DAY_MS;
+use strongroom_values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::Fingerprint;
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::tally::DAY_MS;
 
 use super::{CheckinProof, CheckinSender};
 use crate::service::authz::Caller;
@@ -242,8 +243,8 @@ impl MachineHoldings {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::keys::KeyHistory;
-    use strongroom_domain::state::LogPosition;
     use strongroom_domain::testing;
+    use strongroom_values::ids::LogPosition;
 
     use super::*;
 
@@ -251,7 +252,7 @@ mod tests {
     fn retires_the_revealed_key(kind: SecretKind, volume: &str) -> bool {
         let command = testing::command(1, Role::Importer, testing::reveal());
         let sender = CheckinSender {
-            caller: Caller::checked(command.by, command.source.into()),
+            caller: Caller::checked(command.by, command.source),
             proof: CheckinProof::FleetKey,
             network: std::net::Ipv4Addr::LOCALHOST.into(),
             serial: testing::machine(),

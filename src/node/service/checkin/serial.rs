@@ -3,8 +3,8 @@
 //! The name of the computer never chooses the machine: users choose that name, and many choose the same.
 
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::ids::MachineId;
+use strongroom_values::secret::Secret;
 
 use super::Checkins;
 use crate::raft::NodeError;

@@ -1,7 +1,8 @@
 //! What the agent of a machine has last said of its own work, for people.
 
 use strongroom_domain::access::MachineAccess;
-use strongroom_domain::latest::{AgentReport, Bundle, HardwareTest, SecureBootBinding};
+use strongroom_domain::latest::{AgentReport, HardwareTest, SecureBootBinding};
+use strongroom_domain::reports::Bundle;
 use strongroom_protocol::proto::{AgentFacts, AgentFault};
 
 /// `None` unless the last report of the machine came with an [`AgentReport`].

@@ -4,8 +4,8 @@ use strongroom_domain::compliance::{
     EndedExemption, Exemption, ExemptionGrant, ExemptionRequest, ExemptionRuling,
 };
 use strongroom_domain::state::Rows;
-use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
 use strongroom_protocol::proto;
+use strongroom_values::ids::{Invalid, MachineId, Timestamp};
 
 use crate::raft::NodeError;
 

@@ -14,7 +14,6 @@ use strongroom_domain::machines::reported::StateAt;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::{Bundle, ReportKind, lookup};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{MachineId, RequestId, Role, Timestamp};
 use strongroom_protocol::proto::{
     Consistency, DecideExemptionRequest, DecideExemptionResponse, GetComplianceRequest,
     GetComplianceResponse, ListExemptionsRequest, ListExemptionsResponse, PutComplianceRequest,
@@ -22,6 +21,7 @@ use strongroom_protocol::proto::{
     SetCompliancePolicyResponse, ShowCompliancePolicyRequest, ShowCompliancePolicyResponse,
 };
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{MachineId, RequestId, Role, Timestamp};
 
 pub(crate) use self::agent::agent_facts;
 use self::exemption::{StateFilter, entries, list, list_limit, read_decision};
@@ -229,7 +229,7 @@ impl Service {
         let freshness = self.fresh(request.consistency).await?;
         let machine = MachineId::called(&request.machine)?;
         let computer = self.computer(members, machine, as_of, names_users(role)).await?;
-        let Bundle { changes, contact, compliance, .. } = &computer.bundle.released;
+        let Bundle { changes, contact, compliance, .. } = &*computer.bundle;
         let (record, contact) = (compliance.as_ref(), contact.as_ref());
         // Only the state is known for past times. The document is always the newest.
         let state = match as_of {

@@ -9,8 +9,8 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
-use strongroom_domain::values::ids::MachineId;
 use strongroom_store::view::View;
+use strongroom_values::ids::MachineId;
 
 use crate::service::authz::Caller;
 use crate::service::report::preview::PAGE_MACHINES;

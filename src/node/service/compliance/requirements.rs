@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use strongroom_domain::access::names::find_by_name;
-use strongroom_domain::compliance::Requirements;
-use strongroom_domain::latest::{self, MayChange, ModeSubject};
-use strongroom_domain::machines::reported::words::{Cipher, VolumeKind};
+use strongroom_domain::latest;
+use strongroom_domain::latest::ModeSubject;
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::{
     Consistency, DriveRequirements, MachineRequirements, ShowRequirementsRequest,
 };
+use strongroom_values::ids::MachineId;
+use strongroom_values::requirements::{MayChange, Requirements};
+use strongroom_values::words::{Cipher, VolumeKind};
 use tokio::time::timeout;
 
 use crate::raft::NodeError;
@@ -25,7 +26,7 @@ const QUORUM_WAIT: Duration = Duration::from_secs(1);
 /// What this replica says about one machine.
 struct Answer {
     machine: MachineId,
-    told: latest::Requirements,
+    told: Requirements,
     group: Option<String>,
     policy_version: u64,
     waits_for_unit: bool,
@@ -59,7 +60,7 @@ impl Service {
                 // A person means the machine that `report computer` shows for this name.
                 let found = if is_reader { find_by_name(view, &named)?.into_iter().next() } else { None };
                 let (machine, policy) = (found.unwrap_or(named), latest::CompliancePolicy::in_force(view)?);
-                let (told, group) = latest::Requirements::by_policy(&policy, view, &machine, now())?;
+                let (told, group) = policy.requirements(view, &machine, now())?;
                 let waits_for_unit = policy.depends_on_units()
                     && policy.decide(&ModeSubject::read(view, &machine, &called)?).awaited_group.is_some();
                 let policy_version =
@@ -82,8 +83,7 @@ impl Service {
             if matches!(timeout(QUORUM_WAIT, self.fresh(Consistency::Quorum.into())).await, Ok(Ok(_))) {
                 answer = read(named).await?;
             } else {
-                (answer.told.may_change, answer.told.released.enforce) =
-                    (Some(known), known == MayChange::Everything);
+                (answer.told.may_change, answer.told.enforce) = (Some(known), known == MayChange::Everything);
             }
         }
         let Answer { machine, mut told, group, policy_version, waits_for_unit } = answer;
@@ -91,7 +91,7 @@ impl Service {
             told.postpone_encryption();
         }
         // An agent of 0.2.0 follows MBAM's policy whatever `enforce` says. Only an exemption stops it.
-        told.released.is_exempt |= is_older_agent
+        told.is_exempt |= is_older_agent
             && (waits_for_unit || told.may_change.is_some_and(|own| own < MayChange::Everything));
         Ok(MachineRequirements {
             group: group.filter(|_| is_reader).unwrap_or_default(),
@@ -99,7 +99,7 @@ impl Service {
             waits_for_unit,
             may_change: told.may_change.map_or("", MayChange::as_str).to_owned(),
             knows_may_change: true,
-            ..message(machine, Requirements { help_contact: self.help_contact.clone(), ..told.released })
+            ..message(machine, Requirements { help_contact: self.help_contact.clone(), ..told })
         })
     }
 }
@@ -114,6 +114,7 @@ fn message(machine: MachineId, requirements: Requirements) -> MachineRequirement
         is_exempt,
         organisation,
         help_contact,
+        may_change: _,
     } = requirements;
     let drive = |kind| DriveRequirements {
         required: required.of(kind),

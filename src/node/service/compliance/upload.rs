@@ -17,13 +17,13 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
-use strongroom_domain::values::ids::Role;
-use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::{
     self as proto, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse, WaitingUsers,
 };
 use strongroom_protocol::wording;
 use strongroom_store::view::View;
+use strongroom_values::ids::Role;
+use strongroom_values::refusal::Refusal;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Service, unexpected};

@@ -15,20 +15,20 @@ use strongroom_domain::access::credentials::setup::profiles_of_setup;
 use strongroom_domain::access::records::control::Control;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Policy};
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{Invalid, MachineId, RequestId, Role};
 use strongroom_protocol::proto::{
     ApproveInvitationRequest, DecideExemptionRequest, GuardedRequest, LiftBlockRequest, LiftBlockResponse,
     ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest, ShowRequestRequest,
     ShowRequestResponse, TwoPersonControl, WithdrawInvitationRequest,
 };
 use strongroom_util::shell;
+use strongroom_values::ids::{Invalid, MachineId, RequestId, Role};
+use strongroom_values::order::Order as _;
 
 use super::authz::Caller;
 use super::error::unexpected;

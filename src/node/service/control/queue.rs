@@ -1,17 +1,17 @@
 //! The queue as a second person sees it: guarded commands, invitations and exemptions in one form.
 
-use strongroom_domain::access::approvals::request::key_fingerprint;
-use strongroom_domain::access::approvals::request::{Listed, Request, RequestedAction};
+use strongroom_domain::access::approvals::request::{Listed, Request, RequestedAction, key_fingerprint};
 use strongroom_domain::access::approvals::second;
 use strongroom_domain::access::credentials::invitations::{INVITATIONS_MAX, InvitationRecord, Invitee, Seat};
 use strongroom_domain::command::Reply;
 use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::latest::Policy;
-use strongroom_domain::order::Order as _;
+use strongroom_domain::policy::is_second;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{Identity, MachineId, RequestId, Role, Timestamp};
 use strongroom_protocol::proto::{Exemption, GuardedRequest, RequestedMachine, ShowRequestResponse};
+use strongroom_values::ids::{Identity, MachineId, RequestId, Role, Timestamp};
+use strongroom_values::order::Order as _;
 
 use super::difference;
 use crate::raft::{NodeError, now};
@@ -187,7 +187,7 @@ fn of_exemption<R: Rows>(rows: &R, caller: &Caller, asked: Exemption) -> Result<
 
 /// Why the caller is no second person for `first`; empty if they are.
 fn obstacle<R: Rows>(rows: &R, caller: &Caller, first: &Identity) -> Result<String, StateError> {
-    if !caller.identity.is_second_to(&first.person()) {
+    if !is_second(&caller.identity, &first.person()) {
         return Ok("you cannot approve your own request. Ask another approver".to_owned());
     }
     Ok(second::check_credential(rows, &caller.source)?.err().map(|why| why.to_string()).unwrap_or_default())

@@ -1,6 +1,7 @@
 //! The control through nodes of this process and their clients.
 
 use strongroom_client::{Client, ClientError, ClientOptions};
+use strongroom_domain::access::credentials::revocation::ListPart;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::latest::Source;
 use strongroom_domain::salvage::{Change, LostChange};
@@ -135,7 +136,7 @@ async fn a_stored_revocation_list_stops_the_very_next_approval() {
     assert!(before.starts_with("Err(NotFound"), "{before}");
 
     let store = node.action_to_store(&list).unwrap();
-    for part in list.heading().split(list.der()) {
+    for part in ListPart::split(list.heading(), list.der()) {
         let action = store(list.heading().clone(), part);
         assert!(matches!(action, Grown::Added(AddedAction::StoreRevokingList(..))));
         assert_eq!(node.propose(&node.own_command(action)).await.unwrap().reply, Reply::ListPartStored);

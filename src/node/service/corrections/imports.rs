@@ -5,17 +5,17 @@ use strongroom_domain::apply::{ForeseenRow, ImportChanges, MACHINES_PER_ENTRY_MA
 use strongroom_domain::command::Action;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::latest::{AddedAction, RowDetails, SourceLink, StatedUsers};
-use strongroom_domain::machines::reported::facts::USERS_MAX;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
-use strongroom_domain::state::{LogPosition, Rows as _};
-use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
 use strongroom_protocol::proto::{
     self as proto, CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
 };
 use strongroom_store::view::Transaction;
+use strongroom_values::ids::{Invalid, LogPosition, MachineId, Timestamp};
+use strongroom_values::limits::USERS_MAX;
 
 use crate::raft::{NodeError, on_own_thread};
 use crate::service::authz::{Caller, current_import};

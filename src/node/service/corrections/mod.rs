@@ -12,17 +12,17 @@ use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::keys::prefix::KeyIdPrefix;
 use strongroom_domain::keys::sources::ImportLog;
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup::{self, Query};
 use strongroom_domain::state::{Row as _, Rows, StateError};
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
-use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ImportFacts, ListDeparturesRequest,
     ListDeparturesResponse, ListImportsRequest, ListImportsResponse, MachineFacts, UndoImportRequest,
     VerifyKeysRequest, VerifyKeysResponse,
 };
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_values::order::Order as _;
+use strongroom_values::secrets::check_is_none;
 
 use super::access::{facts, one_of};
 use super::authz::Caller;

@@ -3,20 +3,19 @@
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::people::{Person, UserNames};
-use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::Facts;
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
 use strongroom_domain::keys::sources::{ImportLog, KeySources};
-use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::latest::Usage;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::ComplianceRecord;
 use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{Row, Rows, StateError};
-use strongroom_domain::values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
+use strongroom_values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 
 use super::PAGE_ROWS;
 use crate::raft::NodeError;

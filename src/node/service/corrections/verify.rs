@@ -1,7 +1,6 @@
 //! Proof that the cluster has the secrets of a file, before the system that made the file is switched off.
 
 use strongroom_domain::access::names::resolve;
-use strongroom_domain::command::deposit::ImportedDeposit;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{IndexProgress, KeySources, SecretRecord};
 use strongroom_domain::latest::Computer;
@@ -9,9 +8,10 @@ use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{KeyId, MachineId};
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
+use strongroom_values::deposit::ImportedDeposit;
+use strongroom_values::ids::{KeyId, MachineId};
+use strongroom_values::secrets::SecretKind;
 
 use crate::raft::{NodeError, on_own_thread};
 use crate::seal::{Keyring, Part, context_of};

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 pub use guesses::Guesses;
-use strongroom_domain::values::ids::{KeyId, NodeId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets;
 use strongroom_protocol::proto::peer::{ProveCustodyRequest, ProveCustodyResponse};
 use strongroom_protocol::proto::{CustodyAnswer, CustodyRequest, CustodyResponse};
+use strongroom_values::ids::{KeyId, NodeId};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets;
 use tokio::time::timeout;
 
 use super::authz::Caller;

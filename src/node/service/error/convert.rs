@@ -9,12 +9,12 @@ use strongroom_domain::audit::journal::DegradedAsk;
 use strongroom_domain::command::{ApprovalAsked, Reply};
 use strongroom_domain::latest::Denial;
 use strongroom_domain::state::StateError;
-use strongroom_domain::values::ids::{Invalid, NodeId, RequestId};
-use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::RefusedRecord;
 use strongroom_protocol::wording;
 use strongroom_store::StoreError;
 use strongroom_util::error::chain;
+use strongroom_values::ids::{Invalid, NodeId, RequestId};
+use strongroom_values::refusal::Refusal;
 
 use super::{ErrorKind, ServiceError};
 use crate::backup::BackupError;

@@ -12,12 +12,12 @@ pub use kind::ErrorKind;
 pub(super) use remote::{interrupted, is_broken};
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::latest::{Cause, Denial};
-use strongroom_domain::values::ids::RequestId;
 use strongroom_protocol::metadata::{
     APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, EXPLANATION_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
     RETRY_AFTER_KEY,
 };
 use strongroom_util::error::sentence;
+use strongroom_values::ids::RequestId;
 
 use crate::key_cause;
 

@@ -1,11 +1,11 @@
 //! Errors that come from another node. The service calls other nodes by gRPC, so this file alone knows its statuses.
 
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::values::ids::RequestId;
 use strongroom_protocol::metadata::{
     APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
 };
 use strongroom_protocol::proto::peer::RelayedRefusal;
+use strongroom_values::ids::RequestId;
 use tonic::Status;
 
 use super::{ErrorKind, ServiceError, is_printable};
@@ -51,7 +51,7 @@ fn is_relayed(key: &str) -> bool {
 fn received<'a>(code: i32, message: &str, detail: impl Fn(&str) -> Option<&'a str>) -> ServiceError {
     let mut error = match ErrorKind::from_number(code) {
         ErrorKind::PermissionDenied => {
-            ServiceError::denied(DenialCause::received(detail(DENIAL_KEY), message), message.to_owned())
+            ServiceError::denied(detail(DENIAL_KEY).and_then(DenialCause::from_code), message.to_owned())
         }
         kind => ServiceError::new(kind, message),
     };

@@ -1,6 +1,6 @@
-use strongroom_domain::values::ids::{Invalid, Timestamp};
-use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::peer::RelayedRefusal;
+use strongroom_values::ids::{Invalid, Timestamp};
+use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
 use super::*;

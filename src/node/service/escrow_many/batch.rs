@@ -9,18 +9,19 @@ use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{
     ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES,
 };
-use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
-use strongroom_domain::command::filing::{Filing, Renaming, RowNotes, SealedCopy};
+use strongroom_domain::command::filing::{Filing, SealedCopy};
 use strongroom_domain::command::{Action, BatchedEscrow, EscrowAnswer, Escrowed, ImportedKey, Reply};
 use strongroom_domain::latest::{Denial, StatedUsers};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, RequestId};
-use strongroom_domain::values::sealed::sealed_bytes;
-use strongroom_domain::values::secrets::SECRET_MAX_BYTES;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
-use strongroom_protocol::proto::{EscrowManyAnswer, EscrowRequest, KeptRecord};
-use strongroom_protocol::proto::{EscrowManyResponse, WaitingUsers};
+use strongroom_protocol::proto::{
+    EscrowManyAnswer, EscrowManyResponse, EscrowRequest, KeptRecord, WaitingUsers,
+};
+use strongroom_values::deposit::{Deposit, ImportedDeposit, Renaming, RowNotes};
+use strongroom_values::ids::{Invalid, KeyId, MachineId, RequestId};
+use strongroom_values::sealed::sealed_bytes;
+use strongroom_values::secrets::SECRET_MAX_BYTES;
 use tokio::time::Instant;
 
 use crate::metrics::EscrowOutcome;

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::evidence::{BoundedList, TextTime};
-use strongroom_domain::compliance::ReasonKind;
-use strongroom_domain::latest::MachineLine;
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_domain::reports::census::MachineLine;
 use strongroom_protocol::proto::{ListAccessRequest, Profile};
+use strongroom_values::ids::Timestamp;
+use strongroom_values::words::ReasonKind;
 
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};

@@ -15,16 +15,16 @@ use strongroom_domain::audit::evidence::{
 };
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::cluster::backup::backup_records;
-use strongroom_domain::compliance::{Exemption, Status};
-use strongroom_domain::latest::FindingKind;
+use strongroom_domain::compliance::Exemption;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::census::LineOrder;
 use strongroom_domain::reports::{MachineFilter, lookup};
 use strongroom_domain::state::Rows as _;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::{CheckpointsRequest, EvidenceRequest, EvidenceResponse};
 use strongroom_protocol::signed::evidence::EvidenceFile;
 use strongroom_store::view::View;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::words::{FindingKind, Status};
 
 pub use self::lists::{FailingMachine, RoleHolder};
 use super::audit::overtaken;
@@ -160,7 +160,7 @@ impl Service {
         let (census, day) = if is_kept { (kept, past) } else { (self.count(past).await?, None) };
         let node = self.node.clone();
         let sum_up = move || {
-            let figures = census.select(day, &Scope::ALL, &MachineFilter::default()).all_figures();
+            let figures = census.select(day, &Scope::ALL, &MachineFilter::default()).figures();
             let filter = MachineFilter { statuses: vec![Status::NonCompliant], ..MachineFilter::default() };
             let page = census.select(day, &Scope::ALL, &filter).page(LineOrder::Name, &[], LIST_ENTRIES_MAX);
             let mut failing = BoundedList::default();

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::Role;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 

@@ -1,7 +1,7 @@
 use futures_util::FutureExt as _;
 use strongroom_client::Deposit;
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::metadata::{NOT_BEGUN_KEY, RETRY_AFTER_KEY};
+use strongroom_values::secrets::SecretKind;
 use tokio::task::JoinHandle;
 use tokio::task::coop::unconstrained;
 use tonic::{Code, Status};

@@ -8,18 +8,18 @@ use strongroom_domain::access::approvals::many::{
     self, ASKED_PER_ENTRY_MAX, AskMany, ManyRequest, Omission, Page, RevealMany,
 };
 use strongroom_domain::access::approvals::need::Need;
-use strongroom_domain::command::Reply;
-use strongroom_domain::latest::{AddedAction, Command};
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::latest::AddedAction;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
-use strongroom_domain::values::ids::{KeyId, MachineId, RequestId, Role};
-use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, LeftOutKey, RevealManyRequest, RevealManyResponse, RevealedKey,
 };
 use strongroom_store::view::View;
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Role};
+use strongroom_values::refusal::Refusal;
 
 use super::authz::Caller;
 use super::error::{self, unexpected};

@@ -5,9 +5,9 @@ use strongroom_domain::access::approvals::request::Request;
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateError;
-use strongroom_domain::values::ids::{MachineId, RequestId, Role};
 use strongroom_protocol::proto::{GuardedRequest, RequestedMachine, ShowRequestResponse};
 use strongroom_store::view::View;
+use strongroom_values::ids::{MachineId, RequestId, Role};
 
 use crate::approval_cause::is_lost;
 use crate::service::authz::Caller;

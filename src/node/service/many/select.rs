@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use strongroom_domain::access::approvals::many::select::{self, Filter};
 use strongroom_domain::access::approvals::request::LISTED_MAX;
-use strongroom_domain::values::ids::{Invalid, MachineId, RequestId};
 use strongroom_protocol::proto::AskManyRequest;
+use strongroom_values::ids::{Invalid, MachineId, RequestId};
 
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};

@@ -1,8 +1,8 @@
 //! What the status says about keys that were shown in bulk, and about limits.
 
 use strongroom_domain::access::disclosure::wave::{self, STEP_MACHINES, Wave};
-use strongroom_domain::values::ids::{MachineId, Role};
 use strongroom_protocol::proto::RevealWave;
+use strongroom_values::ids::{MachineId, Role};
 
 use crate::raft::NodeError;
 use crate::service::authz::Caller;

@@ -2,12 +2,13 @@
 
 use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::{Command, Escrow};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{RequestId, Role};
-use strongroom_domain::values::sealed::{Fingerprint, Sealed};
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::state::growth::Grown;
+use strongroom_values::ids::{RequestId, Role};
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::*;
@@ -34,8 +35,8 @@ async fn escrow_damaged(node: &Node) {
         request: RequestId(Uuid::new_v4()),
         at: now(),
         by: "spiffe://test/importer/import".parse().unwrap(),
-        source: Source { node: node.options().id, address: "192.0.2.1:1".to_owned() },
-        action: Action::Escrow(escrow),
+        source: Source { node: node.options().id, address: "192.0.2.1:1".to_owned() }.into(),
+        action: Grown::Released(Action::Escrow(escrow)),
     };
     let reply = node.propose(&command).await.unwrap().reply;
     assert!(matches!(reply, Reply::Escrowed(_)), "{reply:?}");
@@ -43,12 +44,12 @@ async fn escrow_damaged(node: &Node) {
 
 /// For each audited reveal, whether it was denied.
 fn denied(node: &Node) -> Vec<bool> {
-    let records = lookup::audit(&node.view().unwrap(), 0, usize::MAX).unwrap();
+    let records = AuditRecord::after(&node.view().unwrap(), 0, usize::MAX).unwrap();
     let denied = |event| match event {
         AuditEvent::Reveal { denied, .. } => Some(denied.is_some()),
         _ => None,
     };
-    records.into_iter().filter_map(|record| denied(record.event)).collect()
+    records.into_iter().filter_map(|record| denied(record.event.released()?.clone())).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -128,12 +129,15 @@ async fn denials_by_role_are_audited_for_recover_and_approval() {
     let error = auditor.decide_approval(Uuid::from_u128(7), true).await;
     assert!(matches!(error, Err(ClientError::Denied(_))), "{error:?}");
 
-    let records = lookup::audit(&node.view().unwrap(), before, 9).unwrap();
+    let records = AuditRecord::after(&node.view().unwrap(), before, 9).unwrap();
     let [tried, decided] = &records[..] else { panic!("{records:?}") };
     assert!(
-        matches!(&tried.event, AuditEvent::Reveal { denied: Some(_), reason, .. } if reason == "curious")
+        matches!(&tried.event, Grown::Released(AuditEvent::Reveal { denied: Some(_), reason, .. }) if reason == "curious")
     );
-    assert!(matches!(&decided.event, AuditEvent::ApprovalRefused { granted: true, .. }), "{decided:?}");
+    assert!(
+        matches!(&decided.event, Grown::Released(AuditEvent::ApprovalRefused { granted: true, .. })),
+        "{decided:?}"
+    );
     assert!(records.iter().all(|record| record.by.role == Role::Auditor));
     running.stop().await;
 }

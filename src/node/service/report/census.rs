@@ -6,22 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::compliance::Status;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::sources::SecretRecord;
-use strongroom_domain::latest::{
-    Bundle, CompliancePolicy, Computer, Condition, Figures, FindingKind, MachineLine, MachinePortrait,
-};
+use strongroom_domain::latest::{CompliancePolicy, Computer};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::census::{LineOrder, TREND_WEEKS};
+use strongroom_domain::reports::census::{LineOrder, MachineLine, MachinePortrait, TREND_WEEKS};
 pub use strongroom_domain::reports::kept::KeptCensus;
-use strongroom_domain::reports::kept::{DetailCounts, DetailFilter, ListPage};
-use strongroom_domain::reports::{MachineFilter, MachineQuery, lookup};
+use strongroom_domain::reports::kept::{DetailCounts, DetailFilter, Figures, ListPage};
+use strongroom_domain::reports::{Bundle, Condition, MachineFilter, MachineQuery, lookup};
 use strongroom_domain::state::StateError;
-use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_store::StoreError;
 use strongroom_store::spool::machines::MachineSink;
 use strongroom_store::view::View;
+use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::words::Status;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -42,8 +40,6 @@ pub struct FleetQuery {
     pub past: Option<Timestamp>,
     /// The machines in the list.
     pub filter: MachineFilter,
-    /// One of these findings, if there are any.
-    pub findings: Vec<FindingKind>,
     /// Their model, and the error of their agent. It must be empty for the past.
     pub details: DetailFilter,
     /// The only group in the figures and the list; empty for all machines of the caller.
@@ -118,8 +114,7 @@ impl Service {
         let members = self.authorize_within(caller, Operation::ReadCompliance)?;
         let (role, node) = (caller.identity.role, self.node.clone());
         let policy = lookup::policy(&node.view()?)?;
-        let FleetQuery { past, mut filter, findings, details, group, order, after, limit, patience } =
-            request;
+        let FleetQuery { past, mut filter, details, group, order, after, limit, patience } = request;
         let scope = members.scope().clone().narrowed(&group, &policy)?;
         filter.domains = policy.domains;
         let Some(kept) = self.whole_census(patience).await? else { return Ok(None) };
@@ -140,21 +135,18 @@ impl Service {
             let _slot = slot;
             let selection = census.select(day, &scope, &filter).with_details(details.clone());
             let selection = match &among {
-                Some(machines) => selection.with_findings_among(&findings, machines),
-                None => selection.with_findings(&findings),
+                Some(machines) => selection.among(machines),
+                None => selection,
             };
             let mut page = selection.page(order, &after, limit);
             let mut lines = read_lines(&node.view()?, &members, &page.machines, past)?;
             // A census that lacks changes may list others.
-            let is_found = |line: &MachineLine| {
-                findings.is_empty() || findings.iter().any(|kind| line.kinds.contains(kind))
-            };
             let has_details = |line: &MachineLine| {
                 let error = line.error.as_deref().unwrap_or_default();
                 past.is_some() || details.admits([line.verdict.status.as_str(), &line.model, error])
             };
             lines.retain(|line| among.is_some() || !line.is_retired);
-            lines.retain(|line| line.matches(&filter) && is_found(line) && has_details(line));
+            lines.retain(|line| line.matches(&filter) && has_details(line));
             let has_others = members.is_limited()
                 && (members.has_partial_groups() || !(kept.is_current && census.position >= kept.position));
             if has_others {
@@ -163,11 +155,11 @@ impl Service {
                 page.next = page.next.and(lines.last()).map(|last| last.sort_key(order));
             }
             for line in lines.iter_mut().filter(|_| !names_users(role)) {
-                line.released.users.clear();
+                line.users.clear();
                 line.user_names.clear();
             }
-            let (at, figures, course) = (selection.at(), selection.all_figures(), selection.trend());
-            let groups = selection.all_by_group(members.scope());
+            let (at, figures, course) = (selection.at(), selection.figures(), selection.trend());
+            let groups = selection.by_group(members.scope());
             let details = match past {
                 None if has_others => DetailCounts { is_partial: true, ..DetailCounts::default() },
                 None => census.select(None, &scope, &MachineFilter::default()).count_details(),
@@ -308,7 +300,7 @@ impl Service {
         let count = move || {
             let (policy, reveals, _slot) = (policy_in(&sink)?.released, sink.reveals()?, slot);
             let bundles = sink.bundles()?.map(|bundle| check_is_wanted(&unwanted).and(bundle));
-            let mut census = KeptCensus::count_machines(bundles, &query, policy, &reveals)?;
+            let mut census = KeptCensus::count(bundles, &query, policy, &reveals)?;
             census.position = position;
             Ok(Arc::new(census))
         };

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use strongroom_domain::latest::Condition;
 use strongroom_domain::policy::{Operation, must_name_user};
+use strongroom_domain::reports::Condition;
 use strongroom_domain::reports::lookup::{self, Query};
 use strongroom_domain::reports::search::list::{ListMatches, all_matches};
 use strongroom_domain::reports::search::term::Term;

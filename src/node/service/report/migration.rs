@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt as _;
-use strongroom_domain::latest::Bundle;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::{MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup};
+use strongroom_domain::reports::{Bundle, MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup};
 use strongroom_protocol::proto::ReportRequest;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_store::view::View;
@@ -61,7 +60,7 @@ impl Service {
                 let Some(machine) = lookup::machine(view, &id)? else { continue };
                 let bundle = Bundle::read(view, machine)?;
                 if members.has_bundle(&bundle) {
-                    rows.extend(report.add_machine(&bundle).into_iter().map(cells).filter(is_wanted));
+                    rows.extend(report.add(&bundle).into_iter().map(cells).filter(is_wanted));
                 }
             }
             Ok(MigrationPart { counts: selection.count_stages(), rows })

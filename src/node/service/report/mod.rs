@@ -24,17 +24,16 @@ use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::compliance::CompliancePolicy;
-use strongroom_domain::latest::Bundle;
 use strongroom_domain::policy::{Operation, must_name_user};
-use strongroom_domain::reports::{Cell, Column, MachineQuery, ReportBuilder, ReportKind, lookup};
-use strongroom_domain::state::{LogPosition, StateError};
-use strongroom_domain::values::ids::{MachineId, Role, Timestamp};
+use strongroom_domain::reports::{Bundle, Cell, Column, MachineQuery, ReportBuilder, ReportKind, lookup};
+use strongroom_domain::state::StateError;
 use strongroom_protocol::proto::{
     Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow,
 };
 use strongroom_store::spool::Spool;
 use strongroom_store::spool::machines::MachineSink;
 use strongroom_store::view::View;
+use strongroom_values::ids::{LogPosition, MachineId, Role, Timestamp};
 
 use self::census::KeptCensus;
 use self::query::ReportQuery;
@@ -203,7 +202,7 @@ impl Service {
         if let Some(record) = bundle.compliance.as_mut().filter(|_| !names_users) {
             record.report.users.clear();
         }
-        let rows = ReportBuilder::new(query, policy).add_machine(&bundle);
+        let rows = ReportBuilder::new(query, policy).add(&bundle);
         let rows = rows.into_iter().map(|row| ReportRow { cells: cells(row) }).collect();
         Ok(Computer { bundle, rows })
     }

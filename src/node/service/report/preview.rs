@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strongroom_domain::access::MachineAccess;
-use strongroom_domain::compliance::{self, Exemption, FindingKind};
-use strongroom_domain::latest::{AgentMode, CompliancePolicy, MachineLine, MayChange, ModeSubject};
+use strongroom_domain::compliance::Exemption;
+use strongroom_domain::latest::{AgentMode, CompliancePolicy, ModeSubject};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::ComplianceRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::{PatternSet, PatternTargets, is_of_people};
+use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{MachineQuery, lookup};
 use strongroom_domain::state::Rows as _;
-use strongroom_domain::values::ids::MachineId;
 use strongroom_store::view::View;
+use strongroom_values::ids::MachineId;
+use strongroom_values::requirements::MayChange;
+use strongroom_values::words::{FindingKind, Status};
 
 use super::census::{check_is_wanted, policy_in};
 use crate::raft::on_own_thread;
@@ -36,7 +39,7 @@ pub enum PolicyEffect {
     /// Its encryption waits from now on until an import names its OU.
     WaitsForUnit,
     /// Its status changes from the first to the second.
-    Status(compliance::Status, compliance::Status),
+    Status(Status, Status),
     /// It gets a finding, or loses it.
     Finding(FindingKind, bool),
     /// Its keys need a second person from now on, or no longer.

@@ -1,11 +1,10 @@
 //! The parameters of a report, checked.
 
 use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::latest::FindingKind;
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::{MachineFilter, MachineQuery, RecoveryFilter, ReportKind, query};
-use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};
+use strongroom_values::ids::{Invalid, MachineId, Timestamp};
 
 use super::{now, wire};
 
@@ -18,8 +17,6 @@ pub(super) struct ReportQuery {
     pub machine: Option<MachineId>,
     /// The kind and time of any report, and the filter of one over machines.
     pub machines: MachineQuery,
-    /// The findings that select machines.
-    pub findings: Vec<FindingKind>,
     /// The filter of the recovery audit.
     pub recovery: RecoveryFilter,
     pub order: SortOrder,
@@ -95,7 +92,7 @@ impl ReportQuery {
         }
         let at = as_of_ms.or(*at_ms).map_or_else(now, Timestamp);
         let stale_days = Some(filter.stale_days).filter(|days| *days > 0).map(query::stale_days);
-        let (of_machines, findings) =
+        let of_machines =
             if kind == ReportKind::RecoveryAudit { Default::default() } else { machine_filter(filter)? };
         let machines = MachineQuery {
             kind,
@@ -109,7 +106,6 @@ impl ReportQuery {
         Ok(Self {
             machine,
             machines,
-            findings,
             recovery,
             members,
             is_of_now: as_of_ms.or(*at_ms).is_none(),
@@ -160,11 +156,11 @@ fn check_filter_applies(kind: ReportKind, filter: &ReportFilter) -> Result<(), I
     }
 }
 
-/// The filter of a report on machines, checked. Its findings stand beside it, because it cannot hold every kind.
-pub fn machine_filter(message: &ReportFilter) -> Result<(MachineFilter, Vec<FindingKind>), Invalid> {
+/// The filter of a report on machines, checked.
+pub fn machine_filter(message: &ReportFilter) -> Result<MachineFilter, Invalid> {
     let filter = MachineFilter {
         statuses: filter_values("status", &message.statuses)?,
-        findings: Vec::new(),
+        findings: filter_values("finding", &message.findings)?,
         reasons: filter_values("reason", &message.reasons)?,
         machine: wire::optional(&message.machine, str::parse)?,
         domain: Some(message.domain.clone()).filter(|domain| !domain.is_empty()),
@@ -173,7 +169,7 @@ pub fn machine_filter(message: &ReportFilter) -> Result<(MachineFilter, Vec<Find
         after: wire::optional(&message.after, str::parse)?,
     };
     filter.check()?;
-    Ok((filter, filter_values("finding", &message.findings)?))
+    Ok(filter)
 }
 
 fn filter_values<T: std::str::FromStr<Err = Invalid>>(

@@ -7,15 +7,14 @@ use serde::Serialize;
 use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder, ReportKind, lookup};
-use strongroom_domain::values::ids::MachineId;
-use strongroom_protocol::proto::csv::csv_line;
+use strongroom_lists::csv::csv_line;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
-use strongroom_store::StoreError;
-use strongroom_store::format;
 use strongroom_store::spool::Spool;
 use strongroom_store::spool::sort::Sorter;
+use strongroom_store::{StoreError, format};
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::MachineId;
 use tokio::runtime::Handle;
 
 use super::census::KeptCensus;
@@ -114,8 +113,7 @@ impl ReportSender {
             }
             SourceData::Census(census) => self.report_on_census(census, query, &mut sorter)?,
             machines => {
-                let mut report =
-                    ReportBuilder::new(query.machines.clone(), source.policy).with_findings(&query.findings);
+                let mut report = ReportBuilder::new(query.machines.clone(), source.policy);
                 self.report_on_machines(machines, &query.members, &mut report, &mut sorter)?;
             }
         }
@@ -153,7 +151,7 @@ impl ReportSender {
             if !members.has_bundle(&bundle) {
                 continue;
             }
-            let rows = report.add_machine(&bundle);
+            let rows = report.add(&bundle);
             // A page ends between two machines, because the next page begins after a machine.
             if sorter.is_none() && !rows.is_empty() && self.is_full() {
                 self.totals.truncated = true;
@@ -167,7 +165,7 @@ impl ReportSender {
                 }
             }
             self.totals.machines = report.machines();
-            last = Some(bundle.released.machine.id);
+            last = Some(bundle.machine.id);
         }
         for row in report.finish() {
             if self.take(row, sorter)?.is_break() {
@@ -180,21 +178,17 @@ impl ReportSender {
     fn report_on_census(
         &mut self,
         census: Arc<KeptCensus>,
-        ReportQuery { machines: query, findings, members, .. }: &ReportQuery,
+        ReportQuery { machines: query, members, .. }: &ReportQuery,
         sorter: &mut Option<RowSorter>,
     ) -> Result<(), ReportError> {
         if query.kind == ReportKind::Enterprise {
             let rows;
-            (rows, self.totals.machines) =
-                census.select(None, members.scope(), &query.filter).with_findings(findings).overview();
+            (rows, self.totals.machines) = census.select(None, members.scope(), &query.filter).overview();
             // Past the limit, each row only says again that there are more.
             return rows.into_iter().try_for_each(|row| self.take(row, sorter).map(drop));
         }
-        let (rows, columns, mut last) = (
-            census.rows_with_findings(members.scope(), query, findings),
-            query.kind.columns(),
-            String::new(),
-        );
+        let (rows, columns, mut last) =
+            (census.rows(members.scope(), query), query.kind.columns(), String::new());
         drop(census);
         rows.read(|cells| {
             if self.totals.machines.is_multiple_of(BATCH_ROWS as u64) {

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use strongroom_domain::reports::kept::{CensusKeeper, KeptCensus, STEP_MACHINES};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{ClusterId, Timestamp};
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{ClusterId, Timestamp};
 use tokio::time::Instant;
 
 use crate::duties::Next;
@@ -216,7 +216,7 @@ impl Upkeep {
                     (Instant::now(), bundles.by_ref().take(STEP_MACHINES).collect::<Result<Vec<_>, _>>()?);
                 let goes_on = censuses.locked(|keeper| {
                     keeper.note(&node.take_changes()?.0);
-                    Ok::<_, NodeError>(keeper.take_machines(&next))
+                    Ok::<_, NodeError>(keeper.take_from_pass(&next))
                 });
                 if !goes_on.unwrap_or_else(|panic| resume_unwind(panic))? {
                     break;
@@ -278,8 +278,8 @@ fn cluster_of(node: &Consensus) -> Result<ClusterId, NodeError> {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::reports::kept::ChangedRows;
-    use strongroom_domain::state::LogPosition;
     use strongroom_domain::state::memory::Memory;
+    use strongroom_values::ids::LogPosition;
 
     use super::*;
 

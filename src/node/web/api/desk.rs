@@ -4,15 +4,15 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::policy::{Operation, ticket};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{Invalid, MachineId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::tally::DAY_MS;
-use strongroom_protocol::proto::FindResponse;
 use strongroom_protocol::proto::json::{JournalReport, RevealDetails};
 use strongroom_protocol::proto::{
-    Consistency, DecideApprovalRequest, FindRequest, Freshness, RecoverRequest, SearchRequest, SearchResponse,
+    Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest, SearchRequest,
+    SearchResponse,
 };
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::secret::Secret;
+use strongroom_values::tally::DAY_MS;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 

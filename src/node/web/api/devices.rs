@@ -4,8 +4,6 @@ use axum::extract::{Request, State};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::{Invalid, Timestamp};
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, EnrolRequest, EscrowRequest, ListRefusalsRequest,
     ListRefusalsResponse, MachineRequirements, PutComplianceRequest, RotationRequest, RotationResponse,
@@ -13,6 +11,8 @@ use strongroom_protocol::proto::{
 };
 use strongroom_protocol::signed::receipt::{EscrowStatement, Receipt};
 use strongroom_util::opaque::OpaqueArc;
+use strongroom_values::ids::{Invalid, Timestamp};
+use strongroom_values::secret::Secret;
 use utoipa::ToSchema;
 
 use super::{ApiCall, ApiResult, HttpRequest, Web, json_response, number};

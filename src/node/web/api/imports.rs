@@ -4,8 +4,6 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::ReportKind;
-use strongroom_domain::values::ids::{Invalid, MachineId, RequestId, Timestamp, VolumeId};
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::{
@@ -13,6 +11,8 @@ use strongroom_protocol::proto::{
     ListImportsRequest, ListImportsResponse, UndoImportRequest, VerifyKeysRequest, VerifyKeysResponse,
     WaitingUsers,
 };
+use strongroom_values::ids::{Invalid, MachineId, RequestId, Timestamp, VolumeId};
+use strongroom_values::secret::Secret;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

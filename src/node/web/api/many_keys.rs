@@ -2,12 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::policy::{Operation, ticket};
-use strongroom_domain::values::ids::{Role, Timestamp};
-use strongroom_domain::values::secret::Secret;
-use strongroom_protocol::proto::Freshness;
 use strongroom_protocol::proto::{
-    AskManyRequest, AskManyResponse, LeftOutKey, RevealManyRequest, RevealWave, RevealedKey,
+    AskManyRequest, AskManyResponse, Freshness, LeftOutKey, RevealManyRequest, RevealWave, RevealedKey,
 };
+use strongroom_values::ids::{Role, Timestamp};
+use strongroom_values::secret::Secret;
 use utoipa::ToSchema;
 
 use super::{ApiCall, ApiResult, json_bytes, json_response};

@@ -6,8 +6,8 @@ use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::proto::ListExemptionsResponse;
+use strongroom_values::ids::Invalid;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::{IntoParams, PartialSchema as _, ToSchema};
 

@@ -11,8 +11,8 @@ use strongroom_config::{GROUP_PLACEHOLDER, OidcSettings};
 use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::access::credentials::source::Subject;
 use strongroom_domain::access::people::STATED_NAMES_MAX;
-use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, Role, UserName, with_domain_before};
-use strongroom_domain::values::typed::{composed, lower};
+use strongroom_values::ids::{ClusterName, Identity, Invalid, Role, UserName, with_domain_before};
+use strongroom_values::typed::{composed, lower};
 
 use super::OidcError;
 use crate::service::bindings::SignIn;

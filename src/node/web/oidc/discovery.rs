@@ -10,9 +10,9 @@ use jsonwebtoken::jwk::Jwk;
 use serde::Deserialize;
 use serde_json::Value;
 use strongroom_config::{OidcSettings, provider_url};
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::tls::connection_error;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::Timestamp;
 use tokio::time::{Instant, sleep_until};
 use tokio_rustls::TlsConnector;
 

@@ -1,11 +1,11 @@
 //! The users and devices of a computer, and the names of a person.
 
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::proto::{
     ChangeKeyRequest, ChangeMachineRequest, ListUnassignedRequest, ListUnassignedResponse, MachineFacts,
     PersonFacts, ReleasePersonRequest, ShowMachineRequest, ShowPersonRequest,
 };
+use strongroom_values::ids::UserName;
 
 use super::Overseer;
 use crate::service::ServiceError;

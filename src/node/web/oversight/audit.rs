@@ -12,10 +12,10 @@ use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
 use strongroom_domain::audit::{AuditEvent, line};
 use strongroom_domain::latest::Event;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::{Invalid, MachineId};
-use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::proto::audit_part::Part;
 use strongroom_protocol::proto::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::tally::DAY_MS;
 use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};

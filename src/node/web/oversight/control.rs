@@ -1,11 +1,11 @@
 //! Two-person control: its queue and its switch, and the block on a person who was refused too often.
 
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::proto::{
     LiftBlockRequest, ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest, ShowRequestRequest,
     ShowRequestResponse, TwoPersonControl,
 };
+use strongroom_values::ids::{Identity, Role};
 
 use super::Overseer;
 use crate::service::ServiceError;

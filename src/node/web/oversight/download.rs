@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::stream::{BoxStream, StreamExt as _, TryStreamExt as _, iter, try_unfold};
-use strongroom_protocol::proto::csv::csv_line;
+use strongroom_lists::csv::csv_line;
 
 use super::Overseer;
 use crate::service::ServiceError;

@@ -2,8 +2,8 @@
 
 use futures_util::TryStreamExt as _;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::proto::EvidenceRequest;
+use strongroom_values::tally::DAY_MS;
 
 use super::{Overseer, moment};
 use crate::service::ServiceError;

@@ -8,20 +8,19 @@ use axum::response::Response;
 use data_encoding::BASE64URL_NOPAD;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
-use strongroom_domain::compliance::{self, ReasonKind};
-use strongroom_domain::latest::{Condition, Figures, FindingKind, MachineLine};
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::ReportKind;
-use strongroom_domain::reports::census::{LineOrder, UNPROTECTED};
-use strongroom_domain::reports::kept::DetailFilter;
+use strongroom_domain::reports::census::{BY_URGENCY, LineOrder, MachineLine, UNPROTECTED};
+use strongroom_domain::reports::kept::{DetailFilter, Figures};
 use strongroom_domain::reports::query::ANY_DOMAIN;
 use strongroom_domain::reports::search::list::ListMatches;
 use strongroom_domain::reports::search::term::Term;
-use strongroom_domain::values::ids::{Invalid, MachineId, UserName};
-use strongroom_domain::values::secrets::check_is_none;
+use strongroom_domain::reports::{Condition, ReportKind};
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};
+use strongroom_values::ids::{Invalid, MachineId, UserName};
+use strongroom_values::order::Order as _;
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::words::{FindingKind, ReasonKind, Status};
 use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};
@@ -100,9 +99,9 @@ impl<'a> FleetFilter<'a> {
     /// Asks for the first `limit` computers in `order`.
     fn query(self, order: LineOrder, limit: usize, patience: Duration) -> Result<FleetQuery, Invalid> {
         let (message, details) = (read_filter(self)?, self.details()?);
-        let (filter, findings) = machine_filter(&message)?;
+        let filter = machine_filter(&message)?;
         let (past, group) = (past(self.at)?, message.group);
-        Ok(FleetQuery { past, filter, findings, details, group, order, after: Vec::new(), limit, patience })
+        Ok(FleetQuery { past, filter, details, group, order, after: Vec::new(), limit, patience })
     }
 }
 
@@ -210,7 +209,7 @@ pub struct GroupFigures {
     pub total: u64,
     /// The number of machines by status. A status that none has is missing.
     #[schema(value_type = BTreeMap<String, u64>)]
-    pub machines: BTreeMap<compliance::Status, u64>,
+    pub machines: BTreeMap<Status, u64>,
     /// The same by finding.
     #[schema(value_type = BTreeMap<String, u64>)]
     pub findings: BTreeMap<FindingKind, u64>,
@@ -227,7 +226,7 @@ pub struct StatusCounts {
     pub at: UtcTime,
     /// The number of machines by status. A status that none has is missing.
     #[schema(value_type = BTreeMap<String, u64>)]
-    pub machines: BTreeMap<compliance::Status, u64>,
+    pub machines: BTreeMap<Status, u64>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -241,7 +240,7 @@ pub struct MachineSummary {
     /// What its agent says of the error in its newest report.
     pub error: Option<String>,
     #[schema(value_type = String)]
-    pub status: compliance::Status,
+    pub status: Status,
     /// The end of its exemption or grace period.
     pub status_until: Option<UtcTime>,
     /// The reasons against compliance, in words.
@@ -313,9 +312,9 @@ pub async fn list(
     let count = |finding: FindingKind| FindingCount {
         finding,
         machines: figures.findings.get(&finding).copied().unwrap_or(0),
-        after_days: match finding.released() {
-            Some(compliance::FindingKind::RotationOverdue) => Some(census.policy().rotation_days),
-            Some(compliance::FindingKind::MachineSilent) => Some(census.policy().stale_days),
+        after_days: match finding {
+            FindingKind::RotationOverdue => Some(census.policy().rotation_days),
+            FindingKind::MachineSilent => Some(census.policy().stale_days),
             _ => None,
         },
     };
@@ -326,7 +325,7 @@ pub async fn list(
         outdated,
         total: figures.total(),
         conditions: conditions.into_iter().map(|(condition, count)| (condition.to_string(), count)).collect(),
-        findings: FindingKind::by_urgency().map(count).collect(),
+        findings: BY_URGENCY.into_iter().map(count).collect(),
         unprotected: UNPROTECTED
             .map(|kind| (kind, figures.unprotected.get(&kind).copied().unwrap_or(0)))
             .into(),

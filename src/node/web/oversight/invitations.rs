@@ -1,12 +1,12 @@
 //! The people who have a profile, and the invitations.
 
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::{Identity, Invalid};
 use strongroom_protocol::proto::{
     AccessList, ApproveInvitationRequest, Invitation, InvitationToken, InviteRequest, ListAccessRequest,
     RevokeAccessRequest, WithdrawInvitationRequest,
 };
 use strongroom_protocol::tls::Token;
+use strongroom_values::ids::{Identity, Invalid};
 
 use super::Overseer;
 use crate::service::ServiceError;

@@ -20,8 +20,8 @@ pub mod words;
 
 use serde::{Serialize, Serializer};
 use strongroom_domain::policy::{Operation, allows};
-use strongroom_domain::values::ids::{Invalid, Role, Timestamp};
-use strongroom_domain::values::tally::DAY_MS;
+use strongroom_values::ids::{Invalid, Role, Timestamp};
+use strongroom_values::tally::DAY_MS;
 use utoipa::ToSchema;
 
 use self::words::Reader;

@@ -6,12 +6,12 @@ use serde::Serialize;
 use serde_json::Value;
 use strongroom_domain::latest::{CompliancePolicy, Policy};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::MachineId;
-use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::proto::{
     DecideExemptionRequest, Exemption, ListExemptionsRequest, ListExemptionsResponse,
     RequestExemptionRequest, SetCompliancePolicyRequest, SetPolicyRequest,
 };
+use strongroom_values::ids::MachineId;
+use strongroom_values::tally::DAY_MS;
 use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};

@@ -4,11 +4,12 @@ use std::fmt::Display;
 use std::sync::LazyLock;
 
 use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::compliance::{ExemptionRuling, Reason, ReasonKind};
-use strongroom_domain::keys::KeyState;
+use strongroom_domain::compliance::{ExemptionRuling, Reason};
 use strongroom_domain::latest::{AddedEvent, Event};
 use strongroom_domain::machines::reported::DeviceError;
-use strongroom_domain::values::ids::Identity;
+use strongroom_values::ids::Identity;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::words::ReasonKind;
 
 /// By section, name and language.
 static WORDS: LazyLock<toml::Table> =
@@ -208,14 +209,12 @@ mod tests {
     use strongroom_domain::access::people::NameSource;
     use strongroom_domain::access::records::assignments::EndCause;
     use strongroom_domain::access::records::devices::TrustLevel;
-    use strongroom_domain::compliance::Status;
-    use strongroom_domain::latest::{FindingKind, HardwareTest, MayChange, SecureBootBinding};
+    use strongroom_domain::latest::{HardwareTest, SecureBootBinding};
     use strongroom_domain::machines::reported::Code;
-    use strongroom_domain::machines::reported::words::{
-        Cipher, Conversion, Protection, Protector, TpmState, VolumeKind,
-    };
-    use strongroom_domain::reports::census::UNPROTECTED;
-    use strongroom_domain::values::secrets::SecretKind;
+    use strongroom_domain::reports::census::{BY_URGENCY, UNPROTECTED};
+    use strongroom_values::requirements::MayChange;
+    use strongroom_values::secrets::SecretKind;
+    use strongroom_values::words::{Cipher, Conversion, Protection, Protector, Status, TpmState, VolumeKind};
 
     use super::*;
 
@@ -227,8 +226,8 @@ mod tests {
             }
         }
         check("status", &Status::ALL);
-        check("finding", &Vec::from_iter(FindingKind::by_urgency()));
-        check("finding_why", &Vec::from_iter(FindingKind::by_urgency()));
+        check("finding", &BY_URGENCY);
+        check("finding_why", &BY_URGENCY);
         check("phrase", &MayChange::ALL.map(|what| format!("may-change-{what}")));
         // The first of each is not shown.
         check("secure_boot_binding", &SecureBootBinding::ALL[1..]);

@@ -7,8 +7,8 @@ use strongroom_domain::access::approvals::need::Need;
 use strongroom_domain::audit::key_requests::{ApprovalSteps, KeyRequest, RequestState};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::latest::Denial;
-use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::proto::{DecideApprovalRequest, ListApprovalsRequest};
+use strongroom_values::ids::{Identity, Role};
 
 use super::frame::{error_page_titled, render};
 use super::oversight::{exemptions, guarded};

@@ -11,9 +11,9 @@ use strongroom_domain::policy::document::Reasons;
 use strongroom_domain::policy::{must_name_user, ticket};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::reports::search::term::is_recovery_key;
-use strongroom_domain::values::ids::{Identity, KeyId, Role, UserName};
-use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::{FindRequest, Key};
+use strongroom_values::ids::{Identity, KeyId, Role, UserName};
+use strongroom_values::secrets::check_is_none;
 
 use super::frame::render;
 use super::page_request::PageRequest;

@@ -11,8 +11,8 @@ use axum::response::{Html, IntoResponse as _, Response};
 use strongroom_domain::keys::prefix::KEY_ID_PREFIX_MIN_DIGITS;
 use strongroom_domain::latest::Cause;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{Identity, Role, Timestamp};
 use strongroom_protocol::metadata::TraceId;
+use strongroom_values::ids::{Identity, Role, Timestamp};
 use uuid::Uuid;
 
 use super::page_request::PageRequest;

@@ -11,11 +11,10 @@ use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::command::Reveal;
 use strongroom_domain::latest::{AgentMode, Cause, Denial, Reason};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{SecretKind, luks};
-use strongroom_protocol::proto::RevealWarning;
-use strongroom_protocol::proto::{FindRequest, RecoverRequest, RecoverResponse};
+use strongroom_protocol::proto::{FindRequest, RecoverRequest, RecoverResponse, RevealWarning};
+use strongroom_values::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::{SecretKind, luks};
 use zeroize::Zeroizing;
 
 use super::frame::{render, unrendered};

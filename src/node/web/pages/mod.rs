@@ -31,8 +31,8 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{MethodFilter, get, on};
 use futures_util::future::BoxFuture;
-use strongroom_domain::values::ids::Role;
 use strongroom_util::opaque::OpaqueArc;
+use strongroom_values::ids::Role;
 
 use self::oversight::{
     access, audit, cluster, enrolment, evidence, exemptions, fleet, guarded, lists, machine, many_keys,

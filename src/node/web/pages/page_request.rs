@@ -3,7 +3,7 @@
 use axum::http::{Method, header};
 use axum::response::Response;
 use strongroom_config::WebSettings;
-use strongroom_domain::values::ids::{Identity, RequestId, Role};
+use strongroom_values::ids::{Identity, RequestId, Role};
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::language::LANGUAGE_COOKIE;

@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 
 use askama::Template;
 use strongroom_domain::latest::{Cause, SplitRecord};
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::search::FoundBy;
 use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::{Shape, TERM_MAX_CHARS, Term, fold, is_recovery_key};
-use strongroom_domain::values::ids::{Identity, MachineId, Timestamp};
-use strongroom_domain::values::secrets::SecretKind;
-use strongroom_protocol::proto::FindResponse;
-use strongroom_protocol::proto::{FindRequest, FoundMachine, Key, SearchRequest};
+use strongroom_protocol::proto::{FindRequest, FindResponse, FoundMachine, Key, SearchRequest};
+use strongroom_values::ids::{Identity, MachineId, Timestamp};
+use strongroom_values::order::Order as _;
+use strongroom_values::secrets::SecretKind;
 
 use super::frame::render;
 use super::page_request::PageRequest;

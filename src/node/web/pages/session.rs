@@ -4,8 +4,8 @@ use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use strongroom_config::WebSettings;
 use strongroom_domain::access::credentials::source::SignInWay;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::tls::PathSerials;
+use strongroom_values::ids::Timestamp;
 use uuid::Uuid;
 
 use crate::raft::NodeError;
@@ -160,7 +160,7 @@ pub(super) fn with_lasting_cookie(response: Response, name: &str, value: &str) -
 #[cfg(test)]
 mod tests {
     use strongroom_config::Config;
-    use strongroom_domain::values::ids::Identity;
+    use strongroom_values::ids::Identity;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! What the pages say about a key. The last report of its device counts more than its state.
 
-use strongroom_domain::values::ids::{Timestamp, VolumeId};
-use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::Key;
+use strongroom_values::ids::{Timestamp, VolumeId};
+use strongroom_values::secrets::SecretKind;
 
 use super::page_request::PageRequest;
 use super::texts::Text;

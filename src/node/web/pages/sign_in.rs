@@ -5,8 +5,8 @@ use strongroom_directory::Member;
 use strongroom_domain::access::credentials::source::Subject;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::access::people::leavers::Disabled;
-use strongroom_domain::values::ids::{Role, Timestamp};
 use strongroom_protocol::tls::PathSerials;
+use strongroom_values::ids::{Role, Timestamp};
 
 use super::frame::{render, stale_form};
 use super::page_request::PageRequest;

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 use askama::filters::{Html, HtmlSafe, escape};
 pub(super) use strongroom_config::LANGUAGES;
-use strongroom_domain::values::ids::{Timestamp, is_plain};
+use strongroom_values::ids::{Timestamp, is_plain};
 
 use crate::key_cause;
 use crate::service::now;

@@ -4,9 +4,8 @@
 //! that hash.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit::{ChainHead, check};
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
+use strongroom_trail::{ChainHead, check};
+use strongroom_values::ids::{ClusterId, ClusterName, Identity, Invalid, LogPosition, Timestamp};
 
 use super::json::{hash, text};
 use super::statement::{Signed, SignedBytes, Statement, StatementError};

@@ -1,4 +1,4 @@
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::Role;
 use uuid::Uuid;
 
 use super::*;

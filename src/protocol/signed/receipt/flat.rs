@@ -1,8 +1,8 @@
 //! The receipts that callers get: a [`Signed`](crate::signed::Signed) statement, with each of its fields repeated
 //! at the top level.
 //!
-//! Programs of the first release move and destructure `receipt.machine`, which `Deref` cannot offer. Those of the
-//! second one do the same with `receipt.statement`. Only a type with both sets of fields serves both.
+//! The library documents both `receipt.machine` and `receipt.statement` as fields that a program can move or
+//! destructure, which `Deref` cannot offer.
 
 /// Declares the receipt of a statement. The compiler checks that the list of fields is complete.
 macro_rules! flat_receipt {

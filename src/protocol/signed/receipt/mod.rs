@@ -5,12 +5,10 @@ mod flat;
 mod wire;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::command::Escrowed;
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{
-    ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, VolumeId,
+use strongroom_values::ids::{
+    ClusterId, ClusterName, Identity, KeyId, LogPosition, MachineId, Timestamp, VolumeId,
 };
-use strongroom_domain::values::sealed::Fingerprint;
+use strongroom_values::sealed::Fingerprint;
 
 use self::flat::flat_receipt;
 use super::json::{fingerprint, text};
@@ -114,31 +112,7 @@ impl Statement for EscrowStatement {
     }
 }
 
-impl EscrowStatement {
-    /// The statement of `node` about a key that `cluster` holds.
-    pub fn new(escrowed: &Escrowed, cluster: ClusterId, node: Identity) -> Self {
-        Self {
-            cluster,
-            cluster_name: node.cluster.clone(),
-            term: escrowed.position.term,
-            index: escrowed.position.index,
-            machine: escrowed.machine.clone(),
-            volume: escrowed.volume.clone(),
-            key_id: escrowed.key_id,
-            fingerprint: escrowed.fingerprint,
-            at: escrowed.at,
-            already_escrowed: escrowed.already_escrowed,
-            node,
-        }
-    }
-}
-
 impl Receipt {
-    /// This node's receipt for a key that `cluster` holds.
-    pub fn sign(escrowed: &Escrowed, cluster: ClusterId, tls: &Tls) -> Result<Self, TlsError> {
-        Self::new(EscrowStatement::new(escrowed, cluster, tls.identity()), tls)
-    }
-
     /// The position of the key in the log.
     pub fn position(&self) -> LogPosition {
         LogPosition { term: self.term, index: self.index }

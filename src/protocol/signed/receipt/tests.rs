@@ -1,31 +1,14 @@
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::Role;
 use uuid::Uuid;
 
 use super::*;
 use crate::clock::unix_now;
 use crate::signed::statement::tests::{check_kind, trust};
 use crate::tls::ca::{CA_CERTIFICATE_FILE, IssueRequest, Issued, Validity};
-use crate::tls::testing::TestCa;
-
-fn escrowed(at: Timestamp) -> Escrowed {
-    Escrowed {
-        key_id: KeyId(Uuid::from_u128(0x1234)),
-        machine: "PC-0001".parse().unwrap(),
-        volume: "C:".parse().unwrap(),
-        fingerprint: Fingerprint([7; 32]),
-        at,
-        position: LogPosition { term: 3, index: 42 },
-        already_escrowed: false,
-        keys_left: Some(7),
-    }
-}
-
-fn now() -> Timestamp {
-    Timestamp(unix_now() * 1_000 + 123)
-}
+use crate::tls::testing::{TestCa, escrow_statement};
 
 fn sign(tls: &Tls) -> Receipt {
-    Receipt::sign(&escrowed(now()), ClusterId(Uuid::from_u128(0xc1)), tls).unwrap()
+    Receipt::new(escrow_statement(tls), tls).unwrap()
 }
 
 /// The statement of node 1 of cluster `acme` about a key that was escrowed just now.
@@ -108,8 +91,9 @@ fn a_receipt_outlives_its_signer_s_certificate_but_not_the_other_way_round() {
     let now = unix_now();
     let tls = ca.tls(Role::Node, "1");
     let sign = |at: u64, already_escrowed: bool| {
-        let escrowed = Escrowed { already_escrowed, ..escrowed(Timestamp(at * 1_000)) };
-        Receipt::sign(&escrowed, ClusterId(Uuid::nil()), &tls).unwrap().verify(&trust(&ca))
+        let statement =
+            EscrowStatement { already_escrowed, at: Timestamp(at * 1_000), ..escrow_statement(&tls) };
+        Receipt::new(statement, &tls).unwrap().verify(&trust(&ca))
     };
     sign(now, false).unwrap();
     // Escrowed before the certificate was made: only the receipt of a repeated escrow may say so.

@@ -1,8 +1,7 @@
 //! Receipts as messages of gRPC.
 
-use strongroom_domain::audit::journal::JournalPlace;
-use strongroom_domain::values::ids::{ClusterId, Invalid, Timestamp};
-use strongroom_domain::values::sealed::Fingerprint;
+use strongroom_values::ids::{ClusterId, Invalid, JournalPlace, Timestamp};
+use strongroom_values::sealed::Fingerprint;
 use uuid::Uuid;
 
 use super::disclosure::{DisclosureReceipt, DisclosureStatement, DisclosureTag};

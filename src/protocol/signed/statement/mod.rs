@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::values::ids::{ClusterName, Identity, Role};
+use strongroom_values::ids::{ClusterName, Identity, Role};
 
 use super::group::{self, PROOF_MAX_HASHES};
 use super::json::{base64, base64_list};

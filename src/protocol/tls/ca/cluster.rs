@@ -11,7 +11,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PublicKeyData as _,
     SubjectPublicKeyInfo,
 };
-use strongroom_domain::values::ids::{ClusterName, Identity, Invalid};
+use strongroom_values::ids::{ClusterName, Identity, Invalid};
 use zeroize::Zeroizing;
 
 use super::devices::{FOR_EVER, RequestedKey, issue};

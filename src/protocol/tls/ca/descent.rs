@@ -5,7 +5,7 @@
 //! away: whoever could sign the later CA was trusted before.
 
 use prost::Message as _;
-use strongroom_domain::values::ids::{Identity, Role};
+use strongroom_values::ids::{Identity, Role};
 
 use super::cluster::ClusterAuthority;
 use super::roots::{ENDORSEMENTS_MAX, leads_to};

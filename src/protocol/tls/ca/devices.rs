@@ -1,6 +1,5 @@
-//! The CA that the nodes run for [enrolled devices](strongroom_domain::access::credentials::enrolment) and
-//! [invited people](strongroom_domain::access::credentials::invitations). Every member derives its key from the keyring, so nobody has to set
-//! it up or copy it.
+//! The CA that the nodes run for enrolled devices and invited people. Every member derives its key from the keyring, so
+//! nobody has to set it up or copy it.
 //!
 //! Its certificates name no node, and prove nothing by themselves: the guard also finds their public key in
 //! the state.
@@ -10,8 +9,8 @@ use std::net::IpAddr;
 use aws_lc_rs::digest::{SHA256, digest};
 use rcgen::{DnType, Issuer, KeyPair, SanType, SubjectPublicKeyInfo};
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::access::credentials::enrolment::PublicKeyHash;
-use strongroom_domain::values::ids::{Identity, Invalid, Role};
+use strongroom_values::certificates::PublicKeyHash;
+use strongroom_values::ids::{Identity, Invalid, Role};
 use x509_parser::prelude::{FromDer as _, X509CertificationRequest};
 
 use super::CLIENT_VALIDITY;

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::values::ids::Identity;
+use strongroom_values::ids::Identity;
 
 use crate::tls::error::TlsError;
 use crate::tls::files::at;

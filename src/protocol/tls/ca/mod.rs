@@ -21,16 +21,16 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use self::devices::{DeviceAuthority, RequestedKey};
 pub use cluster::{AuthorityKey, CLUSTER_AUTHORITIES_MAX, ClusterAuthority};
 use index::{IndexRecord, LockedIndex};
 use params::{authority_params, date, leaf_params, random_serial};
 pub(super) use params::{cluster_of, generate_key, key_of_seed};
 use rcgen::{CertificateRevocationListParams, Issuer, KeyPair, RevokedCertParams, SerialNumber};
 pub use roots::is_root_certificate;
-use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, Role};
-use strongroom_domain::values::secret::Secret;
+use strongroom_values::ids::{ClusterName, Identity, Invalid, Role};
+use strongroom_values::secret::Secret;
 
+pub use self::devices::{DeviceAuthority, RequestedKey};
 use super::certificate::CertificateFacts;
 use super::credentials::certificates;
 use super::error::TlsError;

@@ -6,7 +6,7 @@ use rcgen::{
     PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
 };
 use rustls::pki_types::PrivateKeyDer;
-use strongroom_domain::values::ids::{ClusterName, Invalid, Role};
+use strongroom_values::ids::{ClusterName, Invalid, Role};
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 

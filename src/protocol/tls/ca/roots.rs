@@ -16,7 +16,7 @@ use rcgen::{
     CertificateParams, DnType, GeneralSubtree, Issuer, NameConstraints, PublicKeyData as _, SanType,
 };
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::values::ids::ClusterName;
+use strongroom_values::ids::ClusterName;
 use zeroize::Zeroizing;
 
 use super::cluster::{AuthorityKey, ClusterAuthority, params, signed, tag};

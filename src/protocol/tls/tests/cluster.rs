@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_domain::values::ids::ClusterName;
+use strongroom_values::ids::ClusterName;
 
 use super::*;
 use crate::proto::{DeviceCertificate, InvitationToken};

@@ -14,7 +14,7 @@ mod roots;
 use std::path::Path;
 use std::time::Duration;
 
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::Role;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 

@@ -8,14 +8,14 @@
 //! - While a process runs, a list is only ever replaced by a newer one of the same issuer and scope. So a
 //!   file that was cut short, restored from a backup or overwritten with another CA's list makes no revoked
 //!   certificate valid again.
-//! - The lists of the [cluster's state](strongroom_domain::access::credentials::revocation) count like those of the file.
+//! - The lists of the cluster's state count like those of the file.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, TrustAnchor};
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::credentials::revocation::list_scope;
+use strongroom_values::certificates::list_scope;
 use webpki::VerifiedPath;
 
 use super::{TrustAnchors, is_same_authority};

@@ -11,8 +11,8 @@ use std::time::Duration;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
-use strongroom_domain::access::credentials::enrolment::PublicKeyHash;
-use strongroom_domain::values::ids::{DeviceId, Identity, Role};
+use strongroom_values::certificates::PublicKeyHash;
+use strongroom_values::ids::{DeviceId, Identity, Role};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 pub use self::lists::PathSerials;

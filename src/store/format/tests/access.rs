@@ -12,8 +12,8 @@ use strongroom_domain::access::records::imports::ImportStatement;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::access::records::life::{Loss, MachineLife, RetiredBy, Retirement};
 use strongroom_domain::command::ImportOutcome;
-use strongroom_domain::machines::reported::words::TpmState;
-use strongroom_domain::values::ids::{DeviceId, PersonId, UserName};
+use strongroom_values::ids::{DeviceId, PersonId, UserName};
+use strongroom_values::words::TpmState;
 
 use super::*;
 

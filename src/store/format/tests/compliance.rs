@@ -10,23 +10,26 @@ use strongroom_domain::compliance::{
     CompliancePolicyRecord, EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest,
     ExemptionRuling,
 };
+use strongroom_domain::latest::StoredCommand;
 use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::machines::inventory::{Description, ImportedMachine, InventoryRecord};
+use strongroom_domain::machines::inventory::InventoryRecord;
 use strongroom_domain::machines::reported::contact::{Ahead, CONFIRMATIONS_MAX};
 use strongroom_domain::machines::reported::history::RunEntry;
-use strongroom_domain::machines::reported::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
-};
 use strongroom_domain::machines::reported::{
     Code, ComplianceChange, ComplianceRecord, DeviceError, DevicePolicy, HistoryIndex, LastContact,
     LastReport, MachineReport, Moment, ReportTime, VolumeReport,
 };
-use strongroom_domain::values::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
-use strongroom_domain::values::refusal::Refusal;
-use strongroom_domain::values::tally::Slots;
+use strongroom_domain::testing::logged;
+use strongroom_values::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::Slots;
+use strongroom_values::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
+};
 use uuid::Uuid;
 
-use super::{check, encode};
+use super::{check, encode, typed};
 
 /// The variants and tables with vectors in this file.
 pub(super) const PINNED: [&str; 18] = [
@@ -50,8 +53,11 @@ pub(super) const PINNED: [&str; 18] = [
     "SetCompliancePolicy",
 ];
 
-fn command(action: Action) -> Command {
-    Command { by: "spiffe://acme/importer/imp".parse().unwrap(), ..super::command(action) }
+fn command(action: Action) -> StoredCommand<'static> {
+    logged(Box::leak(Box::new(Command {
+        by: "spiffe://acme/importer/imp".parse().unwrap(),
+        ..typed(action)
+    })))
 }
 
 fn officer() -> Identity {
@@ -100,7 +106,7 @@ fn report() -> MachineReport {
 
 fn imported() -> ImportedMachine {
     let MachineReport { machine, users, .. } = report();
-    ImportedMachine { machine, description: Description::of(&report()), users }
+    ImportedMachine { machine, description: Description::from(&report()), users }
 }
 
 fn request() -> ExemptionRequest {

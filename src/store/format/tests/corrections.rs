@@ -2,14 +2,13 @@
 
 use strongroom_domain::access::records::life::RetiredBy;
 use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::command::filing::{
-    Correction, Filing, Renaming, RowNotes, SealedCopy, SealingRequest,
-};
+use strongroom_domain::command::filing::{Correction, Filing, SealedCopy, SealingRequest};
 use strongroom_domain::keys::sources::{
     ImportLog, IndexProgress, KeyClaim, KeySources, SecretRecord, Withdrawal,
 };
-use strongroom_domain::machines::inventory::{Description, ImportedMachine};
-use strongroom_domain::values::ids::UserName;
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::ids::UserName;
+use strongroom_values::inventory::{Description, ImportedMachine};
 
 use super::*;
 
@@ -169,7 +168,7 @@ fn audit_events_keep_decoding() {
 #[test]
 fn a_file_of_cut_off_keys_keeps_decoding() {
     let mut file = Unapplied { keyrings: vec![keyring()], keys: Vec::new() };
-    file.add(position(), &command(Action::Escrow(escrow())));
-    file.add(position(), &command(Action::Salvage(vec![salvaged_key()])));
+    file.collect(position(), &typed(Action::Escrow(escrow())));
+    file.collect(position(), &typed(Action::Salvage(vec![salvaged_key()])));
     check("cut-off keys", &file);
 }

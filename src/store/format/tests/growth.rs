@@ -8,7 +8,7 @@ use strongroom_domain::salvage::{
 };
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
 use strongroom_domain::state::{self, State, StateError};
-use strongroom_domain::values::ids::{DeviceId, Role};
+use strongroom_values::ids::{DeviceId, Role};
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn credentials_keep_decoding() {
         ("command by account", Credential::Account { subject, scope: Scope::new(["lab"]).unwrap() }),
         ("command by service", Credential::ServiceToken),
     ] {
-        let mut command = latest::Command::from(&command(Action::SignOut(1)));
+        let mut command = typed(Action::SignOut(1));
         command.source.credential = credential;
         check(name, &command.stored(FeatureLevel::VERSION_0_3));
     }
@@ -91,8 +91,7 @@ fn denials_and_added_rows_keep_their_bytes() {
 fn two_person_control_keeps_its_bytes() {
     use strongroom_domain::access::approvals::UserChanges;
     use strongroom_domain::access::approvals::need::FormerLinks;
-    use strongroom_domain::access::approvals::request::UserChange;
-    use strongroom_domain::access::approvals::request::{Listed, Request, RequestedAction};
+    use strongroom_domain::access::approvals::request::{Listed, Request, RequestedAction, UserChange};
     use strongroom_domain::access::approvals::reveal::Overruled;
     use strongroom_domain::access::credentials::invitations::{Invitee, Seat};
     use strongroom_domain::access::records::assignments::EndCause;
@@ -100,9 +99,9 @@ fn two_person_control_keeps_its_bytes() {
     use strongroom_domain::access::records::key_past::KeyPast;
     use strongroom_domain::access::records::usage::FormerUser;
     use strongroom_domain::latest::{AddedAction, AddedEvent};
-    use strongroom_domain::values::tally::Slots;
+    use strongroom_values::tally::Slots;
 
-    let (id, at, by) = (RequestId(Uuid::from_u128(7)), Timestamp(3), command(Action::SignOut(1)).by);
+    let (id, at, by) = (RequestId(Uuid::from_u128(7)), Timestamp(3), typed(Action::SignOut(1)).by);
     let (text, name) = (|| "a".to_owned(), || r"CORP\ada".parse().unwrap());
     let invitee = Invitee::Nodes { count: 1, seat: Seat::Voter };
     let deeds = vec![
@@ -151,7 +150,7 @@ fn two_person_control_keeps_its_bytes() {
     strongroom_domain::salvage::AwaitedPast { past: past.clone() }.put(&mut written, &[8]);
     Listed { machine: machine(), users: UserChange { other: [text()].into(), ..UserChange::default() } }
         .put(&mut written, &[9]);
-    let fingerprint = strongroom_domain::values::sealed::Fingerprint([1; 32]);
+    let fingerprint = strongroom_values::sealed::Fingerprint([1; 32]);
     let guarded = Change::KeyGuarded { key_id: KeyId(id.0), fingerprint, past };
     check("the need of a lost key", &(written.0, Grown::<Action, _>::Added(guarded)));
     let reveal = Reveal { key_id: KeyId(id.0), user: Some(name()), reason: text() };
@@ -183,9 +182,9 @@ fn requests_for_many_keys_keep_their_bytes() {
     use strongroom_domain::access::approvals::request::Request;
     use strongroom_domain::access::disclosure::wave::Wave;
     use strongroom_domain::latest::AddedAction;
-    use strongroom_domain::values::tally::Slots;
+    use strongroom_values::tally::Slots;
 
-    let (id, at, by) = (RequestId(Uuid::from_u128(7)), Timestamp(3), command(Action::SignOut(1)).by);
+    let (id, at, by) = (RequestId(Uuid::from_u128(7)), Timestamp(3), typed(Action::SignOut(1)).by);
     let asked = AskMany { reason: "a".to_owned(), selection: id, machines: vec![machine()] };
     let mut written = Written(Vec::new());
     Wave { shown: Slots(vec![(1, 2)]), last_at: Some(at), grants: vec![(id, by.clone())] }
@@ -280,7 +279,7 @@ fn the_reasons_of_denials_keep_their_bytes() {
 
 #[test]
 fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
-    use strongroom_domain::values::ids::{UserName, VolumeId};
+    use strongroom_values::ids::{UserName, VolumeId};
 
     let (device, at) = (DeviceId(Uuid::from_u128(7)), Timestamp(3));
     let (user, volume): (UserName, VolumeId) = (r"CORP\ada".parse().unwrap(), "D:".parse().unwrap());
@@ -345,7 +344,7 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
         AccountStatus, DirectoryRun, EndedAccount, ImportedAccount,
     };
     use strongroom_domain::access::people::leavers::{Disabled, FormerHolder};
-    use strongroom_domain::values::ids::UserName;
+    use strongroom_values::ids::UserName;
 
     let name: UserName = r"CORP\ada".parse().unwrap();
     let accounts = vec![ImportedAccount {
@@ -384,7 +383,8 @@ fn a_renamed_account_keeps_its_bytes() {
 
 #[test]
 fn a_revoking_list_keeps_its_bytes() {
-    use strongroom_domain::access::credentials::revocation::{ListHeading, ListPart, ListVersion};
+    use strongroom_domain::access::credentials::revocation::ListPart;
+    use strongroom_values::certificates::{ListHeading, ListVersion};
 
     let version = ListVersion { number: None, made_at: Timestamp(3) };
     let list =

@@ -3,7 +3,7 @@
 use strongroom_domain::access::credentials::invitations::{
     InvitationAction, InvitationRecord, Invitee, Joining, KnownAuthority, NodeKeyRecord, ProfileRecord, Seat,
 };
-use strongroom_domain::values::ids::{DeviceId, Role};
+use strongroom_values::ids::{DeviceId, Role};
 
 use super::*;
 

@@ -1,6 +1,7 @@
 //! Golden vectors of the lineage of a cluster.
 
-use strongroom_domain::cluster::lineage::{Fork, Lineage, Predecessor};
+use strongroom_domain::cluster::lineage::{Lineage, Predecessor};
+use strongroom_values::lineage::Fork;
 
 use super::*;
 

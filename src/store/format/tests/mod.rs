@@ -27,10 +27,9 @@ use strongroom_domain::access::credentials::source::{SessionGeneration, Source};
 use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
 use strongroom_domain::access::names::MachineName;
 use strongroom_domain::audit::journal::{
-    DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
-    ReconciledEntry,
+    DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge, ReconciledEntry,
 };
-use strongroom_domain::audit::{AuditEvent, AuditRecord, ChainHead, Heads};
+use strongroom_domain::audit::{AuditEvent, AuditRecord, Heads};
 use strongroom_domain::cluster::backup::{BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
 use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
 use strongroom_domain::command::requests::{RequestRow, RequestSlot};
@@ -39,19 +38,24 @@ use strongroom_domain::command::{
     Escrowed, ImportedKey, Initialize, KeyConfirmed, RecoverCluster, RemoveNode, Reply, Reseal, ResealedKey,
     Reveal, Revealed, ReviewedMachine, SalvageOutcome, SalvagedKey, SetPolicy, UploadOutcome,
 };
-use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey, OlderKey};
+use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
+use strongroom_domain::latest::StoredCommand;
 use strongroom_domain::machines::reported::Merged;
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
-use strongroom_domain::state::{LogPosition, Row, Table};
-use strongroom_domain::values::ids::{
-    ClusterId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, RequestId, Timestamp,
+use strongroom_domain::state::{Row, Table};
+use strongroom_domain::testing::logged;
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{
+    ClusterId, EnrolmentKeyId, Identity, Invalid, JournalPlace, KeyId, LogPosition, MachineId, RequestId,
+    Timestamp,
 };
-use strongroom_domain::values::refusal::Refusal;
-use strongroom_domain::values::sealed::{Fingerprint, Sealed};
-use strongroom_domain::values::secrets::SecretKind;
-use strongroom_domain::values::tally::Slots;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::tally::Slots;
 use uuid::Uuid;
 
 use super::*;
@@ -103,13 +107,17 @@ fn sealed() -> Sealed {
     Sealed { key_version: 2, nonce: [7; 12], ciphertext: vec![0xc0, 0xff, 0xee] }
 }
 
-fn command(action: Action) -> Command {
+fn command(action: Action) -> StoredCommand<'static> {
+    logged(Box::leak(Box::new(typed(action))))
+}
+
+fn typed(action: Action) -> Command {
     Command {
         request: RequestId(Uuid::from_u128(0x11)),
         at: Timestamp(1_700_000_000_000),
         by: "spiffe://acme/helpdesk/d01".parse().unwrap(),
-        source: Source { node: 2, address: "192.0.2.7".to_owned() },
-        action,
+        source: Source { node: 2, address: "192.0.2.7".to_owned() }.into(),
+        action: action.into(),
     }
 }
 
@@ -540,7 +548,7 @@ fn audit_record(event: AuditEvent) -> AuditRecord {
         by: "spiffe://acme/operator/ops".parse().unwrap(),
         source: Source { node: 1, address: String::new() },
         position: position(),
-        event,
+        event: event.into(),
     }
 }
 
@@ -825,7 +833,7 @@ fn log_records_keep_decoding_without_touching_what_they_carry() {
 fn what_must_be_refused_is_refused_for_its_reason() {
     let mut seen = 0;
     for (expected, bytes) in lines(REFUSED) {
-        let kind = match decode::<Command>(&bytes).unwrap_err() {
+        let kind = match decode::<StoredCommand<'_>>(&bytes).unwrap_err() {
             FormatError::Malformed(_) => "malformed",
             FormatError::Newer { .. } => "newer",
             FormatError::Oversize => "oversize",
@@ -843,6 +851,6 @@ fn what_must_be_refused_is_refused_for_its_reason() {
 fn every_prefix_of_a_command_is_refused() {
     let bytes = encode(&command(Action::Escrow(escrow())));
     for length in 0..bytes.len() {
-        assert!(decode::<Command>(&bytes[..length]).is_err(), "{length} bytes");
+        assert!(decode::<StoredCommand<'_>>(&bytes[..length]).is_err(), "{length} bytes");
     }
 }

@@ -3,7 +3,7 @@
 use strongroom_domain::access::credentials::source::SignInWay;
 use strongroom_domain::audit::notify::{GivenUp, NotifyAction, ReceiverRecord};
 use strongroom_domain::command::NoteSignIn;
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::Role;
 
 use super::*;
 

@@ -1,10 +1,9 @@
 //! Golden vectors of revocation lists and computer certificates.
 
-use strongroom_domain::access::credentials::enrolment::{ComputerCertificate, UsedCertificates};
-use strongroom_domain::access::credentials::revocation::{
-    ArrivingList, ListHeading, ListPart, ListRecord, ListVersion,
-};
-use strongroom_domain::values::ids::DeviceId;
+use strongroom_domain::access::credentials::enrolment::UsedCertificates;
+use strongroom_domain::access::credentials::revocation::{ArrivingList, ListPart, ListRecord};
+use strongroom_values::certificates::{ComputerCertificate, ListHeading, ListVersion};
+use strongroom_values::ids::DeviceId;
 
 use super::*;
 

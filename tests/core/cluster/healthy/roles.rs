@@ -2,10 +2,10 @@
 
 use serde_json::json;
 use strongroom_client::{ClientError, ExemptionDecision};
-use strongroom_domain::values::ids::{KeyId, Role};
 use strongroom_protocol::proto::{
     Consistency, FindRequest, GetComplianceRequest, ReadAuditRequest, ReportRequest,
 };
+use strongroom_values::ids::{KeyId, Role};
 use uuid::Uuid;
 
 use super::shared_cluster;

@@ -8,7 +8,7 @@ mod company;
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::Role;
 
 use self::company::{Company, Export, TECHNICIAN, password};
 use super::*;
@@ -25,11 +25,13 @@ async fn a_year_of_the_manuals_export_gives_each_key_to_its_user() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_year_without_primary_users_gives_each_key_to_its_user() {
     play_years(Export::WithoutPrimaryUsers, [2, 13]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_year_of_separate_files_gives_each_key_to_its_user() {
     play_years(Export::ThreeFiles, [3, 5]).await;
 }

@@ -13,7 +13,7 @@ use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 
 use strongroom_agent::bitlocker::{Drive, Fault, Outputs, Value, Windows as _};
-use strongroom_domain::machines::reported::words::{TpmState, VolumeKind};
+use strongroom_values::words::{TpmState, VolumeKind};
 
 use self::fake::{Disk, FakeWindows};
 

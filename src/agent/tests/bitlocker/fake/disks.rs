@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use strongroom_agent::bitlocker::Drive;
-use strongroom_domain::machines::reported::words::VolumeKind;
-use strongroom_domain::values::ids::KeyId;
-use strongroom_domain::values::secrets::bitlocker::from_halves;
+use strongroom_values::ids::KeyId;
+use strongroom_values::secrets::bitlocker::from_halves;
+use strongroom_values::words::VolumeKind;
 use uuid::Uuid;
 
 // Types of protectors.

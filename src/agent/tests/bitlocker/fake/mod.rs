@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use strongroom_agent::bitlocker::{Drive, Fault, MachineFacts, Outputs, Value, Windows};
-use strongroom_domain::machines::reported::words::{MachineType, TpmState, VolumeKind};
-use strongroom_domain::values::ids::{KeyId, Timestamp};
+use strongroom_values::ids::{KeyId, Timestamp};
+use strongroom_values::words::{MachineType, TpmState, VolumeKind};
 
 pub use self::disks::*;
 

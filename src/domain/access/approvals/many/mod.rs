@@ -16,6 +16,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::order::Order as _;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::tally::DAY_MS;
 
 use crate::access::approvals::need::{ApprovalPatterns, opened_by};
 use crate::access::approvals::request::{Request, RequestedAction};
@@ -24,18 +30,13 @@ use crate::access::credentials::latest::Source;
 use crate::access::credentials::scope::Members;
 use crate::access::records::denial::Denial;
 use crate::access::records::key_past::KeyPast;
+use crate::keys::KeyRecord;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::KeySources;
-use crate::keys::{self, KeyRecord, KeyState};
-use crate::order::Order as _;
 use crate::policy::document::Policy;
 use crate::policy::reason::check_reason;
 use crate::state::{Rows, StateError, features};
-use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
-use crate::values::refusal::Refusal;
-use crate::values::secrets::SecretKind;
-use crate::values::tally::DAY_MS;
-use crate::{access, policy};
+use crate::{access, keys, policy};
 
 /// Most computers that one command adds to a list.
 pub const ASKED_PER_ENTRY_MAX: usize = 2_000;

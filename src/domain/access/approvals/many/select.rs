@@ -1,12 +1,14 @@
 //! Selects the computers of a bulk reveal by names or filters. As with a scope, agents' reports have no influence.
 
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::limits::UNIT_MAX_BYTES;
+
 use crate::access::credentials::scope::Members;
 use crate::access::names::find_by_name;
 use crate::machines::{self, MachineRecord};
 use crate::policy::document::Policy;
-use crate::policy::patterns::{PatternSet, PatternTargets, UNIT_MAX_BYTES, is_of_people};
+use crate::policy::patterns::{PatternSet, PatternTargets, is_of_people};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, MachineId};
 
 /// Computers that one step of a search reads. Writes to the database wait during a step.
 const STEP_MACHINES: usize = 2_000;

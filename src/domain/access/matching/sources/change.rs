@@ -1,5 +1,7 @@
 //! Decides what a row with a source ID changes. `apply::machines::sources` carries the change out.
 
+use strongroom_values::ids::{MachineId, RequestId, Timestamp};
+
 use super::plan::Candidate;
 use super::{SourceLink, has_no_device, is_withheld, renames_of, source_ids_of, stated_ids_of};
 use crate::access::computer::Computer;
@@ -7,8 +9,7 @@ use crate::access::matching::mixed_records::rename_may_mix_computers;
 use crate::access::names::NamedMachine;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::lookup;
-use crate::access::records::machine_access::{FORMER_IDS_MAX, MachineAccess};
-use crate::access::records::source_ids::SOURCE_IDS_MAX;
+use crate::access::records::machine_access::{FORMER_IDS_MAX, MachineAccess, SOURCE_IDS_MAX};
 use crate::access::records::usage::Usage;
 use crate::access::records::witnesses::imports_supporting_id;
 use crate::keys::rotation::first_keys_of;
@@ -17,7 +18,6 @@ use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::legacy;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp};
 
 /// What a [`SourceLink`] changes.
 pub(crate) enum LinkChange {

@@ -1,6 +1,8 @@
 //! Turns an imported row into [facts about its Entra device](crate::access::records::listings). Facts that would change
 //! nothing are left out, so that a repeated import does not keep writing them.
 
+use strongroom_values::ids::{MachineId, RequestId, Timestamp};
+
 use super::{RowDetails, SourceLink};
 use crate::access::computer::Computer;
 use crate::access::names::resolve;
@@ -13,7 +15,6 @@ use crate::keys::sources::ImportLog;
 use crate::machines::MachineRecord;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp};
 
 /// Most facts of one row: one about its key or its owner, one about its computer, and one about another computer that
 /// has its name.

@@ -33,12 +33,12 @@ mod change;
 pub(crate) mod facts;
 pub(crate) mod plan;
 
-pub(crate) use self::change::LinkChange;
-
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, UserName};
 
+pub(crate) use self::change::LinkChange;
 use crate::access::credentials::enrolment::devices_of;
 use crate::access::names::{NamedMachine, machines_of_host, resolve};
 use crate::access::records::guesses::{Evidence, Guess};
@@ -50,7 +50,6 @@ use crate::keys::{self, KeyRecord};
 use crate::machines;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, UserName};
 
 /// An imported row that has its source's ID for the computer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use strongroom_values::ids::{MachineId, RequestId};
+
 use super::{LinkChange, RowDetails, SourceLink, is_withheld};
 use crate::access::computer::listings::Listings;
 use crate::access::names::NamedMachine;
@@ -15,7 +17,6 @@ use crate::access::records::usage::Usage;
 use crate::keys::sources::KeySources;
 use crate::state::growth::{AddedRow as _, Hosted};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, RequestId};
 
 /// What an import does with the row of a [`SourceLink`].
 #[derive(Default)]

@@ -3,6 +3,9 @@
 //! A *sole* device ([`TrustLevel::Alone`]) is authoritative only because nobody else has escrowed a current key of the
 //! computer. It is demoted to unverified when another source shows that it may have taken the name first.
 
+use strongroom_values::ids::{DeviceId, Identity, KeyId, Role, Timestamp};
+use strongroom_values::tally::DAY_MS;
+
 use crate::access::computer::Computer;
 use crate::access::credentials::enrolment::{DeviceRecord, EnrolmentScope, Namesakes};
 use crate::access::records::assignments::EndCause;
@@ -16,8 +19,6 @@ use crate::state::features::{FeatureLevel, FeatureLevelRecord, LevelFields};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, Identity, KeyId, Role, Timestamp};
-use crate::values::tally::DAY_MS;
 
 /// When a computer has too many devices, an unverified one that has been silent for this long is dropped before a newer
 /// one.

@@ -1,22 +1,24 @@
 //! Compares the drives in a device's report with the escrowed keys, to find out which drives are locked and which keys
 //! have left the computer.
 
+use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::words::{Conversion, Protection, VolumeKind};
+
 use crate::access::computer::Computer;
 use crate::access::credentials::enrolment::DeviceRecord;
 use crate::access::records::devices::TrustLevel;
 use crate::access::records::drives::{SystemVolume, is_data_drive, is_in_use, system_volume_of};
 use crate::access::records::lookup::made_at;
 use crate::access::records::usage::LockedKey;
+use crate::keys::KeyRecord;
 use crate::keys::rotation::{MachineKeyState, keys_of};
 use crate::keys::sources::KeySources;
-use crate::keys::{KeyRecord, KeyState};
 use crate::legacy;
 use crate::machines::MachineRecord;
-use crate::machines::reported::words::{Conversion, Protection, VolumeKind};
 use crate::machines::reported::{MachineReport, VolumeReport};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
-use crate::values::secrets::SecretKind;
 
 /// Keys that the real computer no longer has. The caller retires them, so that they need no rotation.
 #[derive(Debug)]

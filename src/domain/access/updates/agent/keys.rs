@@ -3,15 +3,17 @@
 //! A device that sends an escrowed secret *proves* the key, and shows that it has the drive. The exception is a secret
 //! that has been revealed, because whoever saw it can send it from any computer.
 
+use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+
 use crate::access::computer::Computer;
 use crate::access::records::devices::{KnownDevice, PROVED_KEYS_MAX, TrustLevel, remember_key};
 use crate::access::records::drives::is_data_drive;
 use crate::access::records::lookup::made_at;
 use crate::access::records::machine_access::MachineAccess;
 use crate::keys::rotation::MachineKeyState;
-use crate::keys::{KeyRecord, KeyState, lookup};
+use crate::keys::{KeyRecord, lookup};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
 
 impl Computer {
     /// Records that `device` has escrowed a new key.

@@ -3,15 +3,16 @@
 //! A user whom an officer has removed is not reassigned by the next report. A sign-in counts again only if it suggests
 //! that the user has got the computer back: it follows a week's absence, or a sign-in by somebody else.
 
+use strongroom_values::ids::{DeviceId, Timestamp, UserName, VolumeId};
+use strongroom_values::order::Order as _;
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::typed::lower;
+
 use crate::access::computer::Computer;
 use crate::access::computer::primary_user::{DAYS_OF_USE, SETTLED_DAYS};
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::usage::{ACCOUNT_NAMES_MAX, Account};
 use crate::machines::reported::record::in_order;
-use crate::order::Order as _;
-use crate::values::ids::{DeviceId, Timestamp, UserName, VolumeId};
-use crate::values::tally::DAY_MS;
-use crate::values::typed::lower;
 
 /// A removed user who signs in after this many days without a sign-in is assumed to have got the computer back.
 const ABSENCE_DAYS: u64 = 7;

@@ -11,19 +11,21 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp, UserName};
+use strongroom_values::key_state::KeyState;
+
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::drives::{SystemVolume, is_in_use, system_volume_of};
 use crate::access::records::lookup::made_at;
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::updates::key_marks::ARCHIVED_KEYS_READ_MAX;
 use crate::keys::rotation::{MachineKeyState, archived_keys_of, keys_of};
-use crate::keys::{KeyRecord, KeyState, lookup};
+use crate::keys::{KeyRecord, lookup};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::{MachineReport, VolumeReport};
 use crate::policy::{self, Domains};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, UserName};
 
 /// The keys of a volume, and those of `keys` that they have replaced through rotations.
 fn with_predecessors<'k>(

@@ -1,5 +1,7 @@
 //! Checks what supports a [`Guess`]: a conclusion from imports that two names mean the same computer.
 
+use strongroom_values::ids::{MachineId, RequestId};
+
 use crate::access::computer::Computer;
 use crate::access::records::guesses::Guess;
 use crate::access::records::labels::MachineLabel;
@@ -7,7 +9,6 @@ use crate::access::records::witnesses::SupportingImports;
 use crate::keys::KeyRecord;
 use crate::keys::sources::KeySources;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, RequestId};
 
 impl Computer {
     /// Whether a row of `import` with this `label` would change a guess, by using it, repeating it or restoring it.

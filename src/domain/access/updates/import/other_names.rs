@@ -4,12 +4,13 @@
 //! replacing herself, and from coming back under her other name after her access has expired or an officer has removed
 //! her. The decision makes sure that she keeps the older keys.
 
+use strongroom_values::ids::{Timestamp, UserName};
+
 use crate::access::computer::Computer;
 use crate::access::computer::other_names::blocks_imports;
 use crate::access::people::UserNames;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Timestamp, UserName};
 
 impl Computer {
     /// Ends the assignments that an importer made by escrowing single keys before the time `at`, unless the imported

@@ -5,6 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_values::ids::{KeyId, Timestamp, UserName};
+use strongroom_values::order::Order as _;
+
 use crate::access::computer::Computer;
 use crate::access::records::assignments::Assignment;
 use crate::access::records::drives::ClosedKey;
@@ -14,9 +17,7 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::updates::key_marks::ARCHIVED_KEYS_READ_MAX;
 use crate::keys::lookup;
 use crate::keys::rotation::{archived_keys_of, keys_of};
-use crate::order::Order as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{KeyId, Timestamp, UserName};
 
 /// A period during which a computer went to another user. It excludes its start and includes its end.
 pub(crate) type OwnerChange = (Timestamp, Timestamp);

@@ -4,13 +4,14 @@
 //! imports of the stored copies are undone. Ada must not come back while another of those imports still stands. So the
 //! computer remembers the imports of dropped copies, and an undo restores the newest copy that is not undone.
 
+use strongroom_values::ids::{RequestId, Timestamp, UserName};
+use strongroom_values::order::Order as _;
+
 use crate::access::computer::Computer;
 use crate::access::records::imports::{ImportStatement, Repetitions, dated_users};
 use crate::access::records::undos::is_in_effect;
 use crate::keys::sources::UNRECORDED;
-use crate::order::Order as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{RequestId, Timestamp, UserName};
 
 /// Most stored copies of one statement: the first, and the newest ones. From feature level 13 on, the copy that last
 /// gave the computer back to its users is stored in addition.

@@ -3,13 +3,14 @@
 //! An undo removes the statements of one import and replays the others. The result is the same as if the cluster had
 //! never seen that import.
 
+use strongroom_values::ids::{RequestId, Timestamp};
+
 use super::users::ImportedUsers;
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::imports::{ImportStatement, dated_users, in_effect};
 use crate::access::records::machine_access::MachineAccess;
 use crate::keys::sources::UNRECORDED;
-use crate::values::ids::{RequestId, Timestamp};
 
 /// Most statements about a computer. Redundant ones are dropped first, and then the oldest.
 const STATEMENTS_MAX: usize = 32;

@@ -2,10 +2,11 @@
 //!
 //! A row is *dated* if it says when its key was created. A row without a date comes from a list of today's users.
 
+use strongroom_values::ids::{RequestId, Timestamp, UserName};
+
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::imports::ImportStatement;
 use crate::access::records::machine_access::MachineAccess;
-use crate::values::ids::{RequestId, Timestamp, UserName};
 
 /// The users that one row of an import names.
 #[derive(Debug, Clone, Copy)]

@@ -1,10 +1,11 @@
 //! Records that an officer has rejected or revoked a device.
 
+use strongroom_values::ids::{DeviceId, KeyId, Timestamp};
+
 use crate::access::computer::Computer;
 use crate::access::records::assignments::EndCause;
 use crate::access::records::devices::TrustLevel;
 use crate::access::records::machine_access::MachineAccess;
-use crate::values::ids::{DeviceId, KeyId, Timestamp};
 
 impl Computer {
     /// Like [`MachineAccess::reject`]. If only rejected devices are left, also forgets which drives they reported as

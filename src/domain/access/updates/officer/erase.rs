@@ -1,10 +1,11 @@
 //! Erases a person's names from a computer's record, without giving anybody else more keys.
 
+use strongroom_values::ids::{Timestamp, UserName};
+
 use crate::access::computer::Computer;
 use crate::access::records::imports::{FORGOTTEN, ImportStatement, dated_users};
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Usage;
-use crate::values::ids::{Timestamp, UserName};
 
 impl Computer {
     /// Removes every trace of the person with these `names`, also under the other names of their accounts.

@@ -1,13 +1,13 @@
 //! Merges two records of the same computer, for example after a rename.
 
+use strongroom_values::order::Order as _;
+use strongroom_values::words::TpmState;
+
 use crate::access::computer::Computer;
-use crate::access::records::devices::KnownDevice;
-use crate::access::records::devices::remember_key;
+use crate::access::records::devices::{KnownDevice, remember_key};
 use crate::access::records::key_past::KEPT_PATTERNS_MAX;
 use crate::access::records::machine_access::{FORMER_IDS_MAX, MachineAccess};
 use crate::access::records::usage::{Account, Usage};
-use crate::machines::reported::words::TpmState;
-use crate::order::Order as _;
 
 impl MachineAccess {
     /// Adds the contents of `other`, which is the same computer under another ID.

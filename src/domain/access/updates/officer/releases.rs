@@ -7,12 +7,13 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_values::ids::{Timestamp, UserName};
+
 use crate::access::computer::Computer;
 use crate::access::people::{Person, UserNames};
 use crate::access::records::assignments::{Assignment, EndCause};
 use crate::access::records::releases::{FoundBy, NameDigest, found_at, released_at};
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Timestamp, UserName};
 
 impl Computer {
     /// Turns rehired people into ordinary former users. They do not get the computer back, but an import or a sign-in

@@ -1,9 +1,10 @@
 //! Reactivates a retired computer.
 
+use strongroom_values::ids::Timestamp;
+
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{Assignment, EndCause};
 use crate::access::records::machine_access::MachineAccess;
-use crate::values::ids::Timestamp;
 
 impl MachineAccess {
     /// Ends the retirement. If it `was_mistake`, the assignments that it ended become current again.

@@ -1,9 +1,10 @@
 //! Records which devices are covered when an officer assigns a user. The user gets the keys of those devices even if
 //! the devices are unverified.
 
+use strongroom_values::ids::{MachineId, UserName};
+
 use crate::access::computer::Computer;
 use crate::access::records::usage::OfficerAssignment;
-use crate::values::ids::{MachineId, UserName};
 
 impl Computer {
     /// The new name of a renamed computer, if the officer has `typed` its old name and an unverified device now calls

@@ -7,12 +7,13 @@
 //!
 //! Only a digest of each name is stored, because the person may have been erased since.
 
+use strongroom_values::ids::Timestamp;
+
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment};
 use crate::access::records::lost_users::{LostUser, merge};
 use crate::access::records::releases::{NameDigest, released_at};
 use crate::state::{Rows, StateError};
-use crate::values::ids::Timestamp;
 
 impl Computer {
     /// Every user name that the computer has had until `now`, each once. Only authoritative sources count.

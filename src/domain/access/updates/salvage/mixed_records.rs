@@ -1,14 +1,14 @@
 //! Checks whether a record may hold two computers, after a restore has lost a rename or an undo has refuted a guess.
 //! Such a record is [*in doubt*](crate::access::records::renames).
 
+use strongroom_values::ids::{MachineId, Timestamp};
+
 use crate::access::computer::Computer;
 use crate::access::names::is_same_id;
-use crate::access::records::renames::LOST_RENAMES_MAX;
-use crate::access::records::renames::{LostRename, Renames};
+use crate::access::records::renames::{LOST_RENAMES_MAX, LostRename, Renames};
 use crate::keys::rotation::recent_keys_of;
 use crate::policy;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, Timestamp};
 
 impl Computer {
     /// The times at which the record received its keys, users and labels.

@@ -2,11 +2,12 @@
 //! also makes its device a verified one. Any other certificate only lets the device escrow keys.
 
 use data_encoding::HEXLOWER;
+use strongroom_values::certificates::{CERTIFICATE_NAME_MAX_BYTES, ComputerCertificate, PublicKeyHash};
+use strongroom_values::ids::{EnrolmentKeyId, Invalid, MachineId, Role};
+use strongroom_values::refusal::Refusal;
 
 use super::{REVOKED_PAIR, level_12, namesakes, store};
-use crate::access::credentials::enrolment::{
-    ComputerCertificate, DeviceRecord, PublicKeyHash, UsedCertificates, is_enrolled,
-};
+use crate::access::credentials::enrolment::{DeviceRecord, UsedCertificates, is_enrolled};
 use crate::access::names::{domain_of, is_same_domain, resolve};
 use crate::apply::access::denials;
 use crate::apply::compliance::agents;
@@ -15,11 +16,7 @@ use crate::audit::AuditEvent;
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::State;
-use crate::values::ids::{EnrolmentKeyId, Invalid, MachineId, Role};
-use crate::values::refusal::Refusal;
 
-/// Longest description of a certificate, in bytes.
-pub const CERTIFICATE_NAME_MAX_BYTES: usize = 512;
 /// How far a certificate's validity may be backdated from its time of issue. AD CS backdates it by ten minutes.
 const BACKDATED_MAX_MS: u64 = 15 * 60 * 1_000;
 

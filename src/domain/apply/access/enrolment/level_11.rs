@@ -1,15 +1,17 @@
 //! Enrolment at feature levels 10 and 11. At these levels, devices prove no keys and create no assignments. They may
 //! take all the slots of a host name, and cannot be found by serial number.
 
+use strongroom_values::certificates::PublicKeyHash;
+use strongroom_values::ids::{EnrolmentKeyId, MachineId};
+
 use super::level_12::{check_enrolment, device_to_revoke};
 use super::{find_enrolment_key, mark_revoked, register, same_name_devices_by_host};
-use crate::access::credentials::enrolment::{DeviceRecord, PublicKeyHash, is_enrolled};
+use crate::access::credentials::enrolment::{DeviceRecord, is_enrolled};
 use crate::access::names::{CALLED_MAX, resolve};
 use crate::apply::machines::earlier::forget_users;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::legacy;
 use crate::state::{State, StateError};
-use crate::values::ids::{EnrolmentKeyId, MachineId};
 
 pub(super) fn enrol<S: State>(
     context: &mut ApplyContext<'_, S>,

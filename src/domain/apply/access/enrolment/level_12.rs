@@ -2,12 +2,14 @@
 //! revokes the first.
 
 use data_encoding::HEXLOWER;
+use strongroom_values::certificates::{ComputerCertificate, PublicKeyHash};
+use strongroom_values::ids::{DeviceId, EnrolmentKeyId, MachineId};
+use strongroom_values::refusal::Refusal;
 
 use super::computers::former_devices;
 use super::{event_or_refusal, find_enrolment_key, level_11, machine_of, namesakes, register, revoke_device};
 use crate::access::credentials::enrolment::{
-    ComputerCertificate, DeviceRecord, EnrolmentKeyRecord, EnrolmentScope, PublicKeyHash, UsedCertificates,
-    is_enrolled,
+    DeviceRecord, EnrolmentKeyRecord, EnrolmentScope, UsedCertificates, is_enrolled,
 };
 use crate::access::names::{NamedMachine, resolve};
 use crate::access::records::devices::TrustLevel;
@@ -17,8 +19,6 @@ use crate::audit::AuditEvent;
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::{Row as _, State, StateError};
-use crate::values::ids::{DeviceId, EnrolmentKeyId, MachineId};
-use crate::values::refusal::Refusal;
 
 pub(super) fn enrol<S: State>(
     context: &mut ApplyContext<'_, S>,

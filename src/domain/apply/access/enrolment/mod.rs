@@ -6,11 +6,15 @@ mod level_11;
 mod level_12;
 
 use data_encoding::HEXLOWER;
+use strongroom_values::certificates::PublicKeyHash;
+use strongroom_values::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::DAY_MS;
 
 use super::{denials, edit};
 use crate::access::credentials::enrolment::{
     DEVICES_PER_KEY_MAX, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, KEY_DAYS_MAX,
-    PublicKeyHash, devices_of, is_enrolled,
+    devices_of, is_enrolled,
 };
 use crate::access::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
 use crate::access::records::assignments::EndCause;
@@ -23,9 +27,6 @@ use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Timestamp};
-use crate::values::refusal::Refusal;
-use crate::values::tally::DAY_MS;
 
 const REVOKED_PAIR: &str = "this key pair was revoked: delete it and its certificate, and enrol again";
 

@@ -7,6 +7,9 @@
 
 mod earlier;
 
+use strongroom_values::ids::{Identity, KeyId, MachineId, Timestamp};
+use strongroom_values::key_state::KeyState;
+
 use super::{approval, denials};
 use crate::access::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
 use crate::apply::compliance::agents;
@@ -14,7 +17,7 @@ use crate::apply::keys::{copies, rotation};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::command::{Reply, Reveal, Revealed};
-use crate::keys::{KeyRecord, KeyState};
+use crate::keys::KeyRecord;
 use crate::latest::{AuditFields, Denial, RequestFields};
 use crate::legacy;
 use crate::machines::MachineRecord;
@@ -24,7 +27,6 @@ use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::number_key;
 use crate::state::{State, StateError};
-use crate::values::ids::{Identity, KeyId, MachineId, Timestamp};
 
 /// Decides a reveal. With `is_escalated`, the caller asks an approver to override a denial.
 pub(crate) fn apply<S: State>(

@@ -1,5 +1,9 @@
 //! Classifies an escrow by comparing it with the stored keys. Nothing here writes.
 
+use strongroom_values::ids::{Invalid, KeyId, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::package_bytes;
+
 use super::Offer;
 use crate::access::names::{self, NamedMachine, resolve};
 use crate::apply::keys::copies;
@@ -7,13 +11,11 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::cluster::KeyringRecord;
 use crate::command::{Escrow, Reply};
 use crate::keys::sources::{KeySources, SecretRecord};
-use crate::keys::{KeyRecord, KeyState, MachineKey};
+use crate::keys::{KeyRecord, MachineKey};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
-use crate::values::ids::{Invalid, KeyId, VolumeId};
-use crate::values::sealed::package_bytes;
 
 /// How an escrow relates to the stored keys.
 pub(super) enum Case {

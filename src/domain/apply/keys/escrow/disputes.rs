@@ -17,6 +17,11 @@
 //! | has the same secret under another computer | a device, for a data volume | the disk is only plugged in there: the offer is refused |
 //! | any other | anybody else | the offer is disputed, and refused |
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::ids::{KeyId, MachineId, RequestId, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::order::Order as _;
+
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
 use crate::access::matching::mixed_records::rename_may_mix_computers;
@@ -26,17 +31,14 @@ use crate::apply::control::import_limit::ChangePermit;
 use crate::apply::keys::copies;
 use crate::apply::machines::{holds, imports};
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::filing::{Renaming, RowNotes};
 use crate::command::{Escrow, Reply};
+use crate::keys::KeyRecord;
 use crate::keys::rotation::{first_keys_of, recent_keys_of};
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
-use crate::keys::{KeyRecord, KeyState};
 use crate::legacy;
-use crate::order::Order as _;
 use crate::reports::lookup;
 use crate::salvage::Subject;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{KeyId, MachineId, RequestId, VolumeId};
 
 /// What happens to a copy of the offered secret that is stored under another computer.
 #[expect(clippy::large_enum_variant, reason = "it is executed at once, and never stored")]

@@ -1,6 +1,9 @@
 //! Escrow at feature levels 1 to 11, where [`legacy::NO_DISPUTES`] holds. This code runs only for old logs, and in
 //! clusters that are being upgraded.
 
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+
 use super::classify::{
     classify_by_id, differences, find_same_key, has_package, is_moved, is_replaced, sealed_with_old_key,
 };
@@ -13,12 +16,11 @@ use crate::access::names::domain_by;
 use crate::apply::keys::{capacity, rotation};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::command::{Escrow, Escrowed, Reply};
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineKey};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::State;
 use crate::state::features::FeatureLevel;
-use crate::values::refusal::Refusal;
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

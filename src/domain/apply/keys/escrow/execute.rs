@@ -1,5 +1,9 @@
 //! Makes the changes for a classified escrow, and builds the reply.
 
+use strongroom_values::ids::{MachineId, RequestId, Role};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+
 use super::classify::{self, Case, differences, has_package, sealed_with_old_key};
 use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
 use super::{DISPUTED_MAX, Offer, store};
@@ -16,14 +20,12 @@ use crate::command::filing::KeyPlace;
 use crate::command::{Escrow, Escrowed, Reply};
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineKey};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, RequestId, Role};
-use crate::values::refusal::Refusal;
 
 /// Executes `case`. `Readdressed` and `Overlaps` are preparatory steps, after which the escrow is classified again.
 pub(super) fn execute<S: State>(

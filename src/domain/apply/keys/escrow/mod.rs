@@ -18,6 +18,13 @@ mod earlier;
 mod execute;
 mod store;
 
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{Invalid, RequestId, Role, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::sealed::Sealed;
+use strongroom_values::secrets::SECRET_MAX_BYTES;
+
 use self::classify::classify;
 pub(crate) use self::classify::covers;
 use self::execute::execute;
@@ -25,41 +32,17 @@ pub(crate) use self::execute::machine_is_full;
 use crate::access::names::{domain_by, speaks_for};
 use crate::apply::control::import_limit::ChangePermit;
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::filing::RowNotes;
 use crate::command::{Escrow, Reply};
 use crate::keys::KeyRecord;
-use crate::keys::KeyState;
 use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
-use crate::values::digest::Canonical;
-use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
-use crate::values::refusal::Refusal;
-use crate::values::sealed::{Fingerprint, Sealed};
-use crate::values::secrets::{SECRET_MAX_BYTES, SecretKind};
 
 /// Most bytes that sealing adds to a secret: the tag, and space for a header or for padding.
 pub const SEALED_OVERHEAD_MAX_BYTES: usize = 64;
 /// Most disputed keys that conflicts may add to a computer. A device that chose its own name is counted separately.
 pub const DISPUTED_MAX: usize = 8;
-
-/// The hash label of derived ids. If it changed, secrets that came without an id would be stored a second time.
-const DERIVED_ID_LABEL: &str = "strongroom key id v1";
-
-impl KeyId {
-    /// Derives the id of a key that was sent without one. The same secret on the same volume always gets the same id,
-    /// so the key is stored once however often it is sent.
-    pub fn of_secret(
-        machine: &MachineId,
-        volume: &VolumeId,
-        kind: SecretKind,
-        fingerprint: &Fingerprint,
-    ) -> Self {
-        let place = Canonical::new(DERIVED_ID_LABEL).text(machine.as_str()).text(&volume.folded());
-        Self::derived(&place.text(kind.as_str()).bytes(&fingerprint.0).sha256())
-    }
-}
 
 /// A key that is offered for storage: the escrow, and what is known about its origin.
 #[derive(Clone, Copy)]

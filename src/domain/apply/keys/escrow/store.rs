@@ -1,5 +1,9 @@
 //! Writes the rows of an escrowed key, and updates its computer from the escrow.
 
+use strongroom_values::ids::KeyId;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::secrets::SecretKind;
+
 use super::Offer;
 use crate::access::updates::agent::sign_ins::Call;
 use crate::apply::access::AccessEdit;
@@ -8,12 +12,10 @@ use crate::apply::machines::{imports, life, machine};
 use crate::apply::{ApplyContext, control};
 use crate::command::{Escrowed, Reply};
 use crate::keys::rotation::{MachineKeyState, key_of};
-use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey};
+use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::KeyId;
-use crate::values::secrets::SecretKind;
 
 /// Writes a new key, and every row by which it is found.
 pub(super) fn write_new_key<S: State>(

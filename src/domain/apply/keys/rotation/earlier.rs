@@ -1,6 +1,8 @@
 //! Rotation at feature levels 3 to 11. A device may confirm and retire every key of its computer, and clones are not
 //! detected. `data-GUID` and `removable-GUID` are two volumes, even with the same GUID.
 
+use strongroom_values::ids::{KeyId, VolumeId};
+
 use super::{
     bring_into_use, finish_confirmation, is_on_other_volume, replaced_keys, reported_volumes, retire,
     retire_oldest_pending, settle_by_volumes, was_replaced_by,
@@ -12,7 +14,6 @@ use crate::keys::{KeyRecord, MachineKey};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::state::{State, StateError};
-use crate::values::ids::{KeyId, VolumeId};
 
 pub(super) fn confirm_key<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -3,6 +3,11 @@
 
 pub(in crate::apply) mod earlier;
 
+use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::order::Order as _;
+use strongroom_values::refusal::Refusal;
+
 use crate::access::names::speaks_for;
 use crate::access::updates::agent::drives::ObsoleteKeys;
 use crate::apply::access::AccessEdit;
@@ -12,16 +17,13 @@ use crate::audit::AuditEvent;
 use crate::command::{ConfirmKey, Escrow, KeyConfirmed, Reply};
 use crate::keys::rotation::{MachineKeyState, PENDING_PER_VOLUME_MAX, key_of, keys_of};
 use crate::keys::sources::KeySources;
-use crate::keys::{KeyHistory, KeyRecord, KeyState, MachineKey};
+use crate::keys::{KeyHistory, KeyRecord, MachineKey};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::VolumeReport;
-use crate::order::Order as _;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::{KeyId, Timestamp, VolumeId};
-use crate::values::refusal::Refusal;
 
 /// Confirms a key. A repeated confirmation changes nothing and is not audited, since no older key is left to retire.
 pub(crate) fn apply<S: State>(

@@ -9,33 +9,29 @@
 //! in another order counts as unchanged.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::digest::Canonical;
+use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
+use strongroom_values::json;
+use strongroom_values::limits::{TEXT_MAX_BYTES, USERS_MAX, check_length, check_text};
+use strongroom_values::order::Order as _;
+use strongroom_values::secrets::check_is_none;
+use strongroom_values::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
+};
 
 use super::codes::Code;
 use super::lenient::{code, list, optional_list, or_default, percent, users};
 use super::state::{MachineState, VolumeState};
-use super::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
-};
 use crate::machines::USERS_PER_MACHINE_MAX;
-use crate::order::Order as _;
-use crate::values::digest::Canonical;
-use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId, is_plain};
-use crate::values::json;
-use crate::values::secrets::check_is_none;
 
 /// Longest document, in bytes. A machine with the most volumes fits.
 pub const DOCUMENT_MAX_BYTES: usize = 128 * 1_024;
 /// The JSON Schema (draft 2020-12) of a document.
 pub const SCHEMA: &str = include_str!("../report.schema.json");
-/// Longest domain, model, label or other free text of a report, in bytes. SMBIOS names have at most 64
-/// characters in practice.
-pub const TEXT_MAX_BYTES: usize = 128;
 /// Longest text of an error, in bytes.
 pub const ERROR_TEXT_MAX_BYTES: usize = 512;
 /// Most volumes of a machine.
 pub const VOLUMES_MAX: usize = 64;
-/// Most users in a report.
-pub const USERS_MAX: usize = 16;
 /// Most protectors of a volume in a report. One of each type is stored.
 pub const PROTECTORS_MAX: usize = 32;
 /// Most reasons of a volume in a report. Each is stored once.
@@ -367,30 +363,10 @@ fn sort<T: Ord>(list: &mut Vec<T>) {
     list.dedup();
 }
 
-/// Checks a text that is shown to people.
-///
-/// # Errors
-/// [`Invalid`] for `field` if it is longer than `max` bytes, or has control or invisible characters.
-pub fn check_text(field: &str, text: &str, max: usize) -> Result<(), Invalid> {
-    if text.len() <= max && is_plain(text) {
-        return Ok(());
-    }
-    let expected = format!("at most {max} bytes without control or invisible characters");
-    Err(Invalid::new(field, expected))
-}
-
-pub(crate) fn check_length<T>(field: &str, list: &[T], max: usize) -> Result<(), Invalid> {
-    if list.len() <= max {
-        return Ok(());
-    }
-    Err(Invalid::new(field, format!("at most {max} entries, not {}", list.len())))
-}
-
 /// Times: RFC 3339 in documents, numbers in rows.
 mod time_text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use crate::values::ids::{Invalid, Timestamp};
+    use strongroom_values::ids::{Invalid, Timestamp};
 
     pub(super) fn serialize<S: Serializer>(at: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() { serializer.collect_str(at) } else { at.serialize(serializer) }
@@ -409,8 +385,7 @@ mod time_text {
 /// [`time_text`] for optional times.
 mod optional_time_text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use crate::values::ids::Timestamp;
+    use strongroom_values::ids::Timestamp;
 
     #[derive(Serialize, Deserialize)]
     struct TimeText(#[serde(with = "super::time_text")] Timestamp);

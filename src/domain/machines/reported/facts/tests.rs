@@ -126,7 +126,7 @@ fn the_schema_and_the_types_have_the_same_words() {
             }
         }
     }
-    assert_eq!(schema["properties"]["tpm"]["enum"], json!(crate::machines::reported::words::TpmState::ALL));
+    assert_eq!(schema["properties"]["tpm"]["enum"], json!(strongroom_values::words::TpmState::ALL));
     let codes = schema["$defs"]["code"]["oneOf"].as_array().unwrap();
     assert_eq!(codes.len(), Code::ALL.len());
     for (in_schema, code) in codes.iter().zip(Code::ALL) {

@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+
 use super::*;
 use crate::access::approvals::USER_CHANGES_PER_DAY;
 use crate::access::records::labels::MachineLabel;
 use crate::command::EscrowAnswer;
-use crate::command::filing::{Renaming, RowNotes};
 
 pub(super) fn importer() -> Staff {
     staff(Role::Importer, "ann")
@@ -172,6 +173,7 @@ fn a_waiting_name_or_unit_guards_the_keys_of_its_import_and_leaves_the_rest_of_i
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn an_import_makes_many_keys_need_an_approval_only_with_a_second_person() {
     let labels = |edit: fn(MachineId) -> MachineLabel| {
         Action::Access(AccessAction::Label(
@@ -343,6 +345,7 @@ fn with_keys() -> (Fleet, Vec<RequestId>) {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn an_import_takes_many_keys_from_their_users_only_with_a_second_person() {
     let overrules = RowNotes { overrules: true, ..RowNotes::default() };
     let ways: [(RowNotes, Edit); 4] = [

@@ -1,15 +1,17 @@
 //! Many keys with one approval. Ann is the desk.
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::ids::JournalPlace;
+
 use super::*;
 use crate::access::approvals::many::select::{self, Filter};
 use crate::access::approvals::many::{AskMany, ManyRequest, Omission, PAGE_KEYS_MAX, Page, RevealMany};
 use crate::access::disclosure::wave::{self, Wave};
 use crate::audit::AuditEvent;
 use crate::audit::context::approver_of;
+use crate::audit::journal::JournalEntry;
 use crate::audit::journal::degraded::{DegradedOutcome, PendingEntries, Situation, judge_decision};
 use crate::audit::journal::many::HeldLists;
-use crate::audit::journal::{JournalEntry, JournalPlace};
-use crate::command::filing::{Renaming, RowNotes};
 
 fn desk() -> Staff {
     staff(Role::HelpdeskAdvanced, "ann")

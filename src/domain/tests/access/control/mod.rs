@@ -12,23 +12,25 @@ mod search;
 mod sources;
 mod table;
 
+use strongroom_values::ids::LogPosition;
+
 use super::*;
-use crate::access::approvals::request::Request;
-use crate::access::approvals::request::{REQUESTS_OF_ONE_MAX, purge_asked_by};
+use crate::access::approvals::request::{REQUESTS_OF_ONE_MAX, Request, purge_asked_by};
 use crate::access::approvals::reveal::DecideApproval;
 use crate::access::approvals::{self};
 use crate::access::credentials::invitations::{InvitationAction, Invitee, ProfileRecord};
 use crate::access::credentials::scope::Scope;
-use crate::access::credentials::setup::SETUP_INVITATION_HOURS;
-use crate::access::credentials::setup::profiles_of_setup;
+use crate::access::credentials::setup::{SETUP_INVITATION_HOURS, profiles_of_setup};
+use crate::audit::AuditRecord;
 use crate::cluster::KeyringRecord;
 use crate::cluster::recipients::{OfflineRecipients, RecipientChange};
-use crate::command::EscrowAnswer;
 use crate::command::filing::{Correction, Filing};
-use crate::latest::{self, AddedAction, AddedEvent, Answer, AnyAction, AuditRecord, Credential, Denial};
+use crate::command::{Command, EscrowAnswer};
+use crate::latest;
+use crate::latest::{AddedAction, AddedEvent, Answer, AnyAction, Credential, Denial};
+use crate::state::Rows as _;
 use crate::state::growth::Grown;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{LogPosition, Rows as _};
 use crate::testing::sealings;
 
 const STAFF: [Role; 6] =
@@ -111,7 +113,7 @@ impl Fleet {
     fn send_as(&mut self, request: RequestId, Staff(by, credential): &Staff, action: AnyAction) -> Answer {
         let source = latest::Source::new(1, "192.0.2.7").with(credential.clone());
         let takes_sealings = matches!(action, Grown::Released(Action::Filing(..)));
-        let mut command = latest::Command { request, at: self.now, by: by.clone(), source, action };
+        let mut command = Command { request, at: self.now, by: by.clone(), source, action };
         loop {
             (self.replica.index, self.now.0) = (self.replica.index + 1, self.now.0 + 1_000);
             command.at = self.now;

@@ -1,14 +1,15 @@
 //! Keys and machines that come in different files, and the counts of what an import changes.
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::refusal::Refusal;
+
 use super::imports::{importer, migrated};
 use super::*;
 use crate::access::matching::sources::plan::LinkPlan;
 use crate::access::matching::sources::{RowDetails, SourceLink};
 use crate::access::records::labels::MachineLabel;
 use crate::apply::{ForeseenRow, ImportChanges};
-use crate::command::filing::{Renaming, RowNotes};
-use crate::latest::Command;
-use crate::values::refusal::Refusal;
+use crate::command::Command;
 
 const DEVICE: &str = "de000000-0000-4000-8000-000000000001";
 const OTHER: &str = "de000000-0000-4000-8000-000000000002";
@@ -246,6 +247,7 @@ fn an_undo_takes_back_the_keys_that_a_wrong_list_has_joined() {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn no_undo_leaves_the_key_of_a_device_to_the_user_of_a_namesake() {
     // Each file is a list, a key with the name, or a key with only the id.
     for files in 0..3u32.pow(3) {

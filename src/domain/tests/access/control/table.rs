@@ -1,13 +1,15 @@
 //! Every guarded kind against every ending of a consent.
 
+use strongroom_values::certificates::{ListHeading, ListVersion};
+use strongroom_values::ids::ClusterId;
+
 use super::*;
 use crate::access::approvals::request::RequestedAction;
 use crate::access::credentials::invitations::Seat;
-use crate::access::credentials::revocation::{ListHeading, ListPart, ListVersion};
+use crate::access::credentials::revocation::ListPart;
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::{AdmitNode, BackupAction};
 use crate::testing::{node, variants_of};
-use crate::values::ids::ClusterId;
 
 /// The names of the variants of [`RequestedAction`], then the kinds of reveals.
 const KINDS: [&str; 16] = [

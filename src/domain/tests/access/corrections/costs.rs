@@ -6,7 +6,6 @@ use serde_json::json;
 
 use super::*;
 use crate::command::filing::REFILED_PER_ENTRY_MAX;
-use crate::compliance::Requirements;
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use crate::machines::reported::VolumeReport;
 use crate::policy::document::Policy;
@@ -229,7 +228,10 @@ fn requirements_without_groups_read_neither_the_policy_of_reveals_nor_the_names_
         lookup::exemption(state, &id("PC-1")).unwrap();
         lookup::cluster(state).unwrap();
     });
-    assert_eq!(rows_read(|| drop(Requirements::read(state, &id("PC-1"), fleet.now).unwrap())), needed);
+    assert_eq!(
+        rows_read(|| drop(crate::compliance::requirements::of(state, &id("PC-1"), fleet.now).unwrap())),
+        needed
+    );
 }
 
 fn patterns(count: u128) -> Vec<String> {

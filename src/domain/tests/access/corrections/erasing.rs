@@ -1,9 +1,11 @@
 //! Purging a machine, and forgetting a person.
 
+use strongroom_values::ids::LogPosition;
+
 use super::*;
 use crate::apply::unapplied::Unapplied;
 use crate::apply::{missing, salvaged};
-use crate::state::{LogPosition, Table};
+use crate::state::Table;
 use crate::tests::access::releases::LEVELS;
 
 impl Fleet {
@@ -112,7 +114,7 @@ fn a_cut_off_key_of_a_purged_machine_is_kept_as_disputed_and_names_nobody() {
     let (mut fleet, laptop, mut cut_off) = (Fleet::new(), named("PC-1"), Unapplied::default());
     fleet.escrow(&laptop, 1, Some(ADA));
     let escrow = Action::Escrow(fleet.key("PC-1", "", 2, Some(ADA)));
-    cut_off.add(LogPosition::default(), &fleet.command(&laptop, escrow));
+    cut_off.collect(LogPosition::default(), &fleet.command(&laptop, escrow));
     fleet.retire_and_purge("PC-1");
     let found = cut_off.keys[0].judged(&fleet.replica.state).unwrap();
     fleet.run(&officer("olga"), Action::Salvage(Vec::from_iter(found)));
@@ -124,7 +126,7 @@ fn a_cut_off_key_of_a_purged_machine_is_kept_as_disputed_and_names_nobody() {
 fn a_cut_off_key_does_not_bring_back_a_person_who_was_just_forgotten() {
     let (mut fleet, mut cut_off) = (Fleet::new(), Unapplied::default());
     let escrow = Action::Escrow(fleet.key("PC-1", "", 1, Some(ADA)));
-    cut_off.add(LogPosition::default(), &fleet.command(&named("PC-1"), escrow));
+    cut_off.collect(LogPosition::default(), &fleet.command(&named("PC-1"), escrow));
     fleet.correct(Correction::Forget { name: user(ADA), machines: Vec::new() });
     let found = cut_off.keys[0].judged(&fleet.replica.state).unwrap();
     fleet.run(&officer("olga"), Action::Salvage(Vec::from_iter(found)));

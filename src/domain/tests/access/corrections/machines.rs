@@ -1,10 +1,10 @@
 //! Machines are renamed, merged, retired and lost.
 
+use strongroom_values::ids::LogPosition;
+
 use super::*;
-use crate::apply::apply;
 use crate::command::filing::REFILED_PER_ENTRY_MAX;
-use crate::state::LogPosition;
-use crate::testing::sealings;
+use crate::testing::{apply, sealings};
 
 fn rename(machine: &str, to: &str) -> Correction {
     Correction::Rename { machine: id(machine), to: id(to) }
@@ -54,7 +54,7 @@ fn a_merge_that_stops_halfway_gives_nobody_a_withheld_key_and_goes_on() {
         else {
             panic!()
         };
-        command.action = command.action.with_sealings(sealings(requests));
+        command = command.with_sealings(sealings(requests));
     }
     assert_eq!((fleet.counted().len(), fleet.secrets_for(BEN)), (2, vec![1, 500]));
     fleet.set_policy(r#"{"approval": {"machines": ["PC-1"]}}"#);

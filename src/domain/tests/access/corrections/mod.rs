@@ -9,16 +9,18 @@ mod machines;
 mod property;
 mod row_order;
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::refusal::Refusal;
+
 use super::*;
-use crate::audit::AuditEvent;
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::EscrowAnswer;
-use crate::command::filing::{Correction, Filing, Renaming, RowNotes};
+use crate::command::filing::{Correction, Filing};
 use crate::compliance::CompliancePolicy;
 use crate::keys::KeyRecord;
 use crate::keys::sources::KeySources;
 use crate::machines::MachineRecord;
 use crate::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
-use crate::values::refusal::Refusal;
 
 /// A row of a file of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -197,7 +199,11 @@ impl Fleet {
     }
 
     fn events(&self) -> Vec<AuditEvent> {
-        lookup::audit(&self.replica.state, 0, 999).unwrap().into_iter().map(|record| record.event).collect()
+        AuditRecord::after(&self.replica.state, 0, 999)
+            .unwrap()
+            .into_iter()
+            .filter_map(|record| record.event.released().cloned())
+            .collect()
     }
 }
 

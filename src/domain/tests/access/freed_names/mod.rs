@@ -10,12 +10,14 @@ mod repeated;
 mod stories;
 mod undone;
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+
 use self::Step::*;
 use super::*;
 use crate::access::matching::sources::{RowDetails, SourceLink};
 use crate::access::records::labels::MachineLabel;
 use crate::apply::{missing, salvaged};
-use crate::command::filing::{Correction, Filing, Renaming, RowNotes};
+use crate::command::filing::{Correction, Filing};
 use crate::keys::KeyRecord;
 use crate::salvage::LostChange;
 use crate::state::memory::Memory;

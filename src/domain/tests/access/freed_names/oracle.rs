@@ -89,6 +89,7 @@ const LOSSES: &[(&[Step], &[Step])] = &[
 
 proptest! {
     #[test]
+    #[cfg_attr(not(thorough), ignore = "CI runs it")]
     fn a_namesake_stays_apart_whenever_the_rename_is_repeated(
         past in subsequence(PASTS, 2..=PASTS.len()),
         (saved, lost) in select(LOSSES),

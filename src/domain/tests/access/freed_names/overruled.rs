@@ -3,10 +3,10 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use strongroom_values::ids::LogPosition;
 
 use super::*;
 use crate::salvage::{HANDED_OVER_MAX, HandedOver};
-use crate::state::LogPosition;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 
@@ -197,7 +197,7 @@ fn an_import_counts_again_if_it_runs_after_its_repeated_undo() {
         story.fleet.command(&caller(Role::Importer, "import"), Action::ImportMachines(vec![row]));
     command.request = import;
     let position = LogPosition { term: 2, index: story.fleet.replica.index };
-    crate::latest::Command::from(&command).apply(&mut story.fleet.replica.state, position).unwrap();
+    command.apply(&mut story.fleet.replica.state, position).unwrap();
     assert_eq!(story.then(&[])[2], [9]);
 }
 

@@ -45,6 +45,7 @@ impl Story {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn no_mistake_outlasts_the_undo_of_a_week() {
     let truths = [LoneKey(NEW_ID, 1), Device(NEW_ID, NEW_ID, Some(BEN)), Key(NEW_SERIAL, 1, None), BENS];
     for (rows, truth) in MISTAKES.iter().flat_map(|rows| truths.map(|truth| (rows, truth))) {

@@ -1,10 +1,11 @@
 //! Single stories, with the keys that each user gets.
 
+use strongroom_values::ids::LogPosition;
+
 use super::*;
 use crate::access::records::renames::LOST_RENAMES_MAX;
 use crate::command::filing::REFILED_PER_ENTRY_MAX;
 use crate::salvage::Change;
-use crate::state::LogPosition;
 use crate::testing::sealings;
 use crate::tests::access::releases::LEVELS;
 
@@ -178,9 +179,9 @@ fn a_merge_that_stops_halfway_keeps_the_doubt() {
         let merge = Filing::Correct(Correction::Merge { machine: id("PC-1"), into: id("OLD") });
         let mut command = fleet.command(&caller(Role::Officer, "olga"), Action::Filing(merge, Vec::new()));
         for _ in 0..2 {
-            let reply = crate::apply::apply(&mut fleet.replica.state, LogPosition::default(), &command);
+            let reply = crate::testing::apply(&mut fleet.replica.state, LogPosition::default(), &command);
             let Ok(Reply::NeedsSealing(requests)) = reply else { panic!("{reply:?}") };
-            command.action = command.action.with_sealings(sealings(requests));
+            command = command.with_sealings(sealings(requests));
         }
         assert_eq!(lookup::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("OLD"));
         assert_eq!(story.then(after)[1], NOTHING);

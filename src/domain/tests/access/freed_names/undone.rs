@@ -210,6 +210,7 @@ impl Story {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn no_way_of_the_undo_leaves_a_user_with_a_key_of_the_other_computer() {
     let (wrong_id, misfiled) = (Device(NEW_ID, "PC-1", Some(ADA)), Key("PC-1", 1, None));
     let (lone_key, right_name) = (LoneKey(NEW_ID, 1), RenameByImport(1, "NEXT"));
@@ -240,6 +241,7 @@ fn no_way_of_the_undo_leaves_a_user_with_a_key_of_the_other_computer() {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn nor_do_two_mistakes_that_support_each_other() {
     let (wrong_id, misfiled, lone_key) =
         (Device(NEW_ID, "PC-1", Some(ADA)), Key("PC-1", 1, None), LoneKey(NEW_ID, 1));

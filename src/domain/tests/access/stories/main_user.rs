@@ -55,6 +55,7 @@ fn an_account_that_the_policy_names_never_becomes_a_user() {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn a_shared_pc_keeps_256_people() {
     let (mut fleet, pc) = adas_pc();
     let name = |number| format!(r"CORP\u{number}");

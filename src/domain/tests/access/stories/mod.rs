@@ -10,11 +10,13 @@ mod officers;
 mod strangers;
 mod upgrade;
 
+use strongroom_values::words::{Cipher, Conversion, Protection, Status, VolumeKind};
+
 use super::*;
 use crate::access::disclosure::cause_for;
 use crate::latest::{self, Reason};
-use crate::machines::reported::words::{Cipher, Conversion, Protection, Status, VolumeKind};
-use crate::reports::MachineQuery;
+use crate::reports::census::MachineLine;
+use crate::reports::{Bundle, MachineQuery};
 
 const PC: &str = "pc-1.corp.example";
 const TECH: &str = r"CORP\tech";
@@ -114,10 +116,9 @@ impl Fleet {
 
     fn verdict_as_of(&self, at: Option<Timestamp>) -> (Status, Vec<&'static str>) {
         let state = &self.replica.state;
-        let bundle = latest::Bundle::read(state, lookup::machine(state, &id(PC)).unwrap().unwrap()).unwrap();
+        let bundle = Bundle::read(state, lookup::machine(state, &id(PC)).unwrap().unwrap()).unwrap();
         let line =
-            latest::MachineLine::judge(&bundle, &MachineQuery::of_all(at, self.now), &Default::default())
-                .unwrap();
+            MachineLine::judge(&bundle, &MachineQuery::of_all(at, self.now), &Default::default()).unwrap();
         (line.verdict.status, line.kinds.iter().map(|kind| kind.as_str()).collect())
     }
 

@@ -118,6 +118,7 @@ fn a_stranger_who_calls_first_under_another_name_keeps_no_imported_user_out() {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn a_stranger_who_stores_many_keys_does_not_push_the_real_one_out() {
     let (mut fleet, _) = adas_pc();
     let stranger = self_named(PC, 2);

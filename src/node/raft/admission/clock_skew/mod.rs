@@ -27,8 +27,8 @@ use std::fmt;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::Timestamp;
 
 use crate::raft::consensus::quorum::since_boot;
 

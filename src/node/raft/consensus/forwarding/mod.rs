@@ -10,16 +10,15 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use strongroom_domain::latest::StoredCommand;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
-use strongroom_domain::values::refusal::Refusal;
-use strongroom_protocol::metadata::NOT_BEGUN_KEY;
-use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::metadata::{NOT_BEGUN_KEY, TraceId};
 use strongroom_protocol::proto::peer::{
     Envelope, ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
 };
 use strongroom_protocol::proto::status_text;
 use strongroom_store::format;
 use strongroom_util::mutex::lock;
+use strongroom_values::ids::{NodeId, Timestamp};
+use strongroom_values::refusal::Refusal;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 

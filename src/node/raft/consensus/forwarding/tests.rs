@@ -1,10 +1,11 @@
 use futures_util::future::join_all;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Escrow, Reply};
-use strongroom_domain::values::ids::{KeyId, RequestId};
-use strongroom_domain::values::sealed::{Fingerprint, Sealed};
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::testing::logged;
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
+use strongroom_values::ids::{KeyId, RequestId};
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
 use tokio::sync::Semaphore;
 use tonic::codegen::http::{Request, Response};
 use uuid::Uuid;
@@ -19,8 +20,8 @@ fn routine(through: NodeId, action: Action) -> Command {
         request: RequestId(Uuid::new_v4()),
         at: crate::raft::now(),
         by: "spiffe://test/importer/import".parse().unwrap(),
-        source: Source { node: through, address: "192.0.2.1:1".to_owned() },
-        action,
+        source: Source { node: through, address: "192.0.2.1:1".to_owned() }.into(),
+        action: action.into(),
     }
 }
 
@@ -46,7 +47,7 @@ fn too_new(through: NodeId) -> Command {
 }
 
 fn body(command: &Command) -> Bytes {
-    format::encode(command).into()
+    format::encode(&logged(command)).into()
 }
 
 /// Number of `ProposeMany` calls that `node` has answered.

@@ -14,12 +14,11 @@ use futures_util::future::BoxFuture;
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
 use strongroom_domain::apply::too_new;
-use strongroom_domain::command::Reply;
-use strongroom_domain::latest::{Answer, Command, Denial, StoredCommand};
-use strongroom_domain::state::LogPosition;
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::latest::{Answer, Denial, StoredCommand};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_store::format;
+use strongroom_values::ids::{LogPosition, NodeId, Timestamp};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Code, Status};
 

@@ -1,8 +1,9 @@
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Reveal};
-use strongroom_domain::values::ids::{Identity, KeyId, RequestId};
-use strongroom_domain::values::refusal::Refusal;
+use strongroom_domain::state::growth::Grown;
 use strongroom_domain::{latest, testing};
+use strongroom_values::ids::{Identity, KeyId, RequestId};
+use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
 use super::*;
@@ -16,8 +17,8 @@ fn reveal(through: &Node, by: &str) -> Command {
         request: RequestId(Uuid::new_v4()),
         at: crate::raft::now(),
         by,
-        source: Source { node: through.options().id, address: "192.0.2.1:1".to_owned() },
-        action: Action::Reveal(reveal),
+        source: Source { node: through.options().id, address: "192.0.2.1:1".to_owned() }.into(),
+        action: Grown::Released(Action::Reveal(reveal)),
     }
 }
 
@@ -53,8 +54,7 @@ async fn a_node_that_has_not_seen_level_13_sends_an_escrow_again_with_its_creden
     until("the level rises", || node.feature_level().unwrap() == FeatureLevel::SUPPORTED).await;
 
     let action = Action::Escrow(testing::escrow(1));
-    let mut escrow =
-        latest::Command::from(&Command { action, ..reveal(node, "spiffe://test/agent/PC-0001") });
+    let mut escrow = Command { action: action.into(), ..reveal(node, "spiffe://test/agent/PC-0001") };
     let patience = Duration::from_secs(60);
     let committed = node.commit_in_form(&escrow, FeatureLevel::VERSION_0_2, patience).await.unwrap();
     assert!(matches!(committed.reply, Reply::Escrowed(_)), "{committed:?}");

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use strongroom_domain::access::credentials::invitations::InvitationAction;
-use strongroom_domain::access::credentials::revocation::{LIST_MAX_BYTES, ListHeading, ListRecord};
+use strongroom_domain::access::credentials::revocation::{LIST_MAX_BYTES, ListPart, ListRecord};
 use strongroom_domain::cluster::recipients::RecipientChange;
 use strongroom_domain::command::{Action, Reply, SalvageOutcome};
 use strongroom_domain::salvage::{Change, RETURNED_PART_BYTES};
 use strongroom_util::mutex::lock;
+use strongroom_values::certificates::ListHeading;
 
 use super::merge::Bringer;
 use crate::raft::consensus::{Consensus, KeyringChange};
@@ -113,7 +114,7 @@ impl Consensus {
         };
         let store = self.action_to_store(&list)?;
         // Another node may be sending the same parts.
-        for part in list.heading().split(list.der()).collect::<Vec<_>>() {
+        for part in ListPart::split(list.heading(), list.der()).collect::<Vec<_>>() {
             self.commit_as(&Bringer::Own, store(list.heading().clone(), part)).await?;
         }
         Ok(ListRecord::stored(&self.view()?)?.contains(list.heading()))
@@ -122,8 +123,8 @@ impl Consensus {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::access::credentials::revocation::ListVersion;
-    use strongroom_domain::values::ids::Timestamp;
+    use strongroom_values::certificates::ListVersion;
+    use strongroom_values::ids::Timestamp;
 
     use super::*;
 

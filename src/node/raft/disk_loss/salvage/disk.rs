@@ -4,7 +4,7 @@
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::command::SalvagedKey;
-use strongroom_domain::command::deposit::OpenedKey;
+use strongroom_domain::command::opened::OpenedKey;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{Change, ChangeReader, LostChange, need_of_logged, needs_of};

@@ -4,9 +4,9 @@ use std::cell::OnceCell;
 use std::cmp::Reverse;
 
 use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::command::deposit::OpenedKey;
+use strongroom_domain::command::opened::OpenedKey;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::order::Order as _;
+use strongroom_values::order::Order as _;
 
 use super::disk::open_key;
 use crate::seal::{Keyring, SealError};

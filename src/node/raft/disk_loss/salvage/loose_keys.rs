@@ -12,9 +12,9 @@ use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::keys::{KeyRecord, MachineKey};
 use strongroom_domain::state::{State as _, StateError};
-use strongroom_domain::values::ids::KeyId;
-use strongroom_domain::values::sealed::{Fingerprint, package_bytes};
 use strongroom_store::remains::Remains;
+use strongroom_values::ids::KeyId;
+use strongroom_values::sealed::{Fingerprint, package_bytes};
 
 use super::disk::pages;
 use super::keyrings::Keyrings;

@@ -5,21 +5,21 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 
 use strongroom_domain::access::names::sealed_for;
-use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, too_new};
+use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX_BYTES, missing, too_new};
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::filing::KeyPlace;
-use strongroom_domain::command::{Action, BackupAction, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::command::{Action, BackupAction, Command, Reply, SalvageOutcome, SalvagedKey};
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::latest::{AddedAction, AnyAction, Command, Source};
+use strongroom_domain::latest::{AddedAction, AnyAction, Source};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, Change, LostChange};
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
-use strongroom_domain::values::ids::{Identity, KeyId};
-use strongroom_domain::values::sealed::{package_bytes, sealed_bytes};
 use strongroom_protocol::wording;
 use strongroom_store::view::Transaction;
+use strongroom_values::ids::{Identity, KeyId, LogPosition};
+use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
+use strongroom_values::sealed::{package_bytes, sealed_bytes};
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
@@ -331,8 +331,8 @@ mod tests {
     use strongroom_domain::access::records::key_past::KeyPast;
     use strongroom_domain::apply::salvaged;
     use strongroom_domain::salvage::{CHANGE_MAX_BYTES, MachinePast};
-    use strongroom_domain::values::ids::Timestamp;
-    use strongroom_domain::values::secrets::SecretKind;
+    use strongroom_values::ids::Timestamp;
+    use strongroom_values::secrets::SecretKind;
 
     use super::*;
     use crate::server::in_process::{Fixture, until};

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use strongroom_domain::audit::journal::many::JOURNALLED_MAX;
-use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_store::journal::OWN_ENTRIES_MAX;
+use strongroom_values::ids::{Invalid, NodeId};
 use tokio::time::Instant;
 
 /// Most new entries from one node in a [`PERIOD`]: a full journal.

@@ -3,12 +3,13 @@
 use strongroom_domain::access::approvals::many::ManyRequest;
 use strongroom_domain::audit::journal::degraded::Situation;
 use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
-use strongroom_domain::latest::{AddedAction, Command};
+use strongroom_domain::command::Command;
+use strongroom_domain::latest::AddedAction;
 use strongroom_domain::state::growth::Grown;
-use strongroom_domain::values::ids::RequestId;
 use strongroom_store::view::View;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::RequestId;
 use uuid::Uuid;
 
 use super::{DegradedOutcome, DegradedReveals, PeerCopies, stopping};

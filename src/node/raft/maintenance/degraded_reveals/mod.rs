@@ -40,11 +40,11 @@ use strongroom_domain::audit::journal::many::HeldLists;
 use strongroom_domain::audit::journal::{JournalEntry, approvals};
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{Invalid, NodeId, RequestId};
 use strongroom_protocol::proto::peer::KeepJournalRequest;
 use strongroom_store::format;
 use strongroom_store::journal::{Journal, JournalStats};
 use strongroom_util::task::spawn_blocking;
+use strongroom_values::ids::{Invalid, NodeId, RequestId};
 use tokio::time::{Instant, timeout};
 
 use self::handover_quota::HandoverQuota;

@@ -1,7 +1,6 @@
 use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, JournalPlace, Knowledge};
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{KeyId, Timestamp};
+use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
+use strongroom_values::ids::{JournalPlace, KeyId, LogPosition, Timestamp};
 use uuid::Uuid;
 
 use super::*;

@@ -1,13 +1,13 @@
 //! The side of the successor: it commits what it lacks.
 
-use strongroom_domain::apply::SALVAGED_PER_ENTRY_MAX;
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
-use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::proto::peer::{HandOverRequest, HandOverResponse};
 use strongroom_protocol::tls::PeerCertificate;
 use strongroom_store::format;
+use strongroom_values::ids::Invalid;
+use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
 
 use crate::raft::consensus::Consensus;
 use crate::raft::disk_loss::salvage::merge::Bringer;

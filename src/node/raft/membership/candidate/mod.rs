@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use strongroom_domain::cluster::{DepartedNode, NodeRecord};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::tls::ExpectedPeer;
+use strongroom_values::ids::{ClusterId, NodeId};
 use tonic::{Code, Status};
 use uuid::Uuid;
 

@@ -1,5 +1,5 @@
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::NodeStatus;
+use strongroom_values::ids::Timestamp;
 
 use super::*;
 use crate::seal::offline_identity;

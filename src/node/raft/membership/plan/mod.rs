@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_values::ids::NodeId;
 
 use super::refused::Refused;
 

@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{ClusterId, NodeId, Timestamp};
+use strongroom_values::ids::{ClusterId, LogPosition, NodeId, Timestamp};
 use uuid::Uuid;
 
 use crate::raft::membership::plan::{is_quorum, quorum};

@@ -2,10 +2,10 @@
 //!
 //! A damaged key or an error text is stored aside, because the device may have nothing better. It is no escrow.
 
-use strongroom_domain::values::ids::{Invalid, VolumeId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{SecretKind, canonical, kind_of, likely_kind};
-use strongroom_domain::values::typed::letters;
+use strongroom_values::ids::{Invalid, VolumeId};
+use strongroom_values::secret::Secret;
+use strongroom_values::secrets::{SecretKind, canonical, kind_of, likely_kind};
+use strongroom_values::typed::letters;
 use zeroize::Zeroizing;
 
 /// What clients and scripts send when they have no key, folded by [`letters`].

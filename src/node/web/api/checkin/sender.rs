@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv6Addr};
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::BASE64;
 use strongroom_domain::latest::Credential;
-use strongroom_domain::values::ids::{DeviceId, Identity, MachineId, Role};
-use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::tls::ForeignDevice;
+use strongroom_values::ids::{DeviceId, Identity, MachineId, Role};
+use strongroom_values::secret::Secret;
 
 use crate::service::ServiceError;
 use crate::service::checkin::serial::exact_machine;

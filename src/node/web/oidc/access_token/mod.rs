@@ -10,7 +10,7 @@
 
 use serde_json::Value;
 use strongroom_config::OidcSettings;
-use strongroom_domain::values::ids::ClusterName;
+use strongroom_values::ids::ClusterName;
 
 use super::OidcError;
 use super::claims::{self, claim};

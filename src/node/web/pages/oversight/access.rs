@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use askama::Template;
 use strongroom_domain::access::credentials::invitations::PROFILE_ROLES;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::{Identity, Role, Timestamp};
 use strongroom_protocol::proto::{AccessList, Invitation};
+use strongroom_values::ids::{Identity, Role, Timestamp};
 
 use super::{answer, confirm, or_problem};
 use crate::service::ServiceError;

@@ -5,8 +5,8 @@ use serde_json::Value;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::latest::Reason;
-use strongroom_domain::values::ids::{Identity, Role, Timestamp};
 use strongroom_protocol::wording;
+use strongroom_values::ids::{Identity, Role, Timestamp};
 
 use super::settings::settings_of;
 use super::{answer, or_problem};

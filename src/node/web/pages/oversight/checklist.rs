@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
-use strongroom_domain::values::ids::Role;
+use strongroom_values::ids::Role;
 
 use super::answer;
 use crate::raft::NodeError;

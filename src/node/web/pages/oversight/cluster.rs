@@ -1,7 +1,7 @@
 //! The page of the cluster.
 
 use askama::Template;
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
 
 use super::answer;
 use crate::web::oversight::cluster::{self, ClusterAnswer};

@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use askama::Template;
 use data_encoding::BASE64;
 use strongroom_domain::access::credentials::enrolment::{DEVICES_PER_KEY_MAX, KEY_DAYS_MAX};
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_protocol::proto::{EnrolmentKeyFacts, ListRefusalsResponse};
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::order::Order as _;
 
 use super::{answer, confirm, or_problem};
 use crate::service::ServiceError;

@@ -5,12 +5,12 @@ use askama::Template;
 use data_encoding::BASE64;
 use strongroom_domain::audit::evidence::{BoundedList, HeldExemption, ListedRecord, Period, TextTime};
 use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::compliance::Status;
-use strongroom_domain::latest::FindingKind;
-use strongroom_domain::values::tally::DAY_MS;
+use strongroom_domain::reports::census::BY_URGENCY;
 use strongroom_protocol::proto::AuditLine;
 use strongroom_protocol::signed::evidence::EvidenceFile;
 use strongroom_util::shell;
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::Status;
 
 use super::audit::PolicyChange;
 use super::{answer, or_problem};
@@ -103,7 +103,7 @@ impl<'a> ShownEvidence<'a> {
 
     fn findings(&self) -> Vec<(&'static str, u64)> {
         let count = |kind| self.report.fleet.findings.get(&kind).copied();
-        FindingKind::by_urgency().filter_map(|kind| Some((kind.as_str(), count(kind)?))).collect()
+        BY_URGENCY.into_iter().filter_map(|kind| Some((kind.as_str(), count(kind)?))).collect()
     }
 
     fn events(&self) -> Vec<(&'static str, u64)> {

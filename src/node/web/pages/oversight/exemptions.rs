@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 
 use askama::Template;
-use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::waiting::WAITING_REPORTED_MAX;
 use strongroom_protocol::proto::{Exemption, ListExemptionsResponse};
+use strongroom_values::order::Order as _;
 
 use super::{answer, confirm, exemption_lists, or_problem};
 use crate::service::ServiceError;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use askama::Template;
-use strongroom_domain::compliance::{FindingKind, ReasonKind, Status};
-use strongroom_domain::latest::Condition;
+use strongroom_domain::reports::Condition;
 use strongroom_domain::reports::census::LineOrder;
 use strongroom_domain::reports::search::term::is_recovery_key;
 use strongroom_protocol::proto::RevealWave;
+use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
 use super::fleet_problems::{Problem, Subset};
 use super::lists::ListTask;
@@ -150,7 +150,7 @@ impl FleetPage<'_> {
             cell(v.t("common.nav_computers"), Some(&figures.total), String::new()),
             with(Status::Compliant),
             with(Status::NonCompliant),
-            cell(v.t("fleet.no_key"), figures.findings.get(&missing.into()), format!("finding={missing}")),
+            cell(v.t("fleet.no_key"), figures.findings.get(&missing), format!("finding={missing}")),
         ]
     }
 
@@ -209,8 +209,8 @@ impl FleetPage<'_> {
             return problems;
         }
         let is_said = |kind: &ReasonKind| match kind {
-            ReasonKind::RecoveryKeyMissing => line.findings.contains(&FindingKind::RecoveryKeyMissing.into()),
-            ReasonKind::Stale => line.findings.contains(&FindingKind::MachineSilent.into()),
+            ReasonKind::RecoveryKeyMissing => line.findings.contains(&FindingKind::RecoveryKeyMissing),
+            ReasonKind::Stale => line.findings.contains(&FindingKind::MachineSilent),
             _ => false,
         };
         let reasons = line.reasons.iter().zip(&line.reason_kinds).filter(|(_, kind)| !is_said(kind));

@@ -1,8 +1,8 @@
 //! The problems of the fleet, as the entries of "Needs attention" and as the options of the list's filter.
 
-use strongroom_domain::compliance::{ReasonKind, Status};
-use strongroom_domain::latest::Condition;
-use strongroom_domain::order::Order as _;
+use strongroom_domain::reports::Condition;
+use strongroom_values::order::Order as _;
+use strongroom_values::words::{ReasonKind, Status};
 
 use crate::web::form_encoded;
 use crate::web::oversight::fleet::FleetAnswer;

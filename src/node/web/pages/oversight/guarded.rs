@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use askama::Template;
 use strongroom_domain::access::approvals as rules;
 use strongroom_domain::access::approvals::request::{Request, RequestedAction};
-use strongroom_domain::values::ids::{Identity, Timestamp};
 use strongroom_protocol::proto::{GuardedRequest, RequestedMachine};
+use strongroom_values::ids::{Identity, Timestamp};
 use tokio::time::timeout;
 
 use super::answer;

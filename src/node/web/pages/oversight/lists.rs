@@ -10,7 +10,7 @@ use askama::Template;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::{Invalid, MachineId};
+use strongroom_values::ids::{Invalid, MachineId};
 
 use super::{answer, or_problem};
 use crate::service::{ErrorKind, ServiceError};

@@ -1,13 +1,12 @@
 //! The page of one computer.
 
 use askama::Template;
-use strongroom_domain::compliance::{ReasonKind, Status};
-use strongroom_domain::latest::ModeDecision;
-use strongroom_domain::latest::{Cause, Problem};
+use strongroom_domain::latest::{Cause, ModeDecision, Problem};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
 use strongroom_util::shell;
+use strongroom_values::ids::{MachineId, UserName};
+use strongroom_values::words::{ReasonKind, Status};
 
 use super::assignments::AssignmentRow;
 use super::{answer, confirm, or_problem};
@@ -15,10 +14,9 @@ use crate::service::ServiceError;
 use crate::web::oversight::audit::{self, TrailAnswer};
 use crate::web::oversight::machine::{self, KeptKeyAnswer, MachineAnswer, VolumeAnswer};
 use crate::web::oversight::{access, rules};
-use crate::web::pages::PageResult;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
-use crate::web::pages::{DESK, redirect};
+use crate::web::pages::{DESK, PageResult, redirect};
 
 #[derive(Template)]
 #[template(path = "oversight/machine.html", config = "web/askama.toml")]

@@ -6,13 +6,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter, try_unfold};
 use strongroom_domain::policy::ticket;
-use strongroom_domain::values::ids::{RequestId, Timestamp};
-use strongroom_domain::values::secrets::check_is_none;
-use strongroom_protocol::proto::computer_list::{ComputerList, Fault, Purpose};
-use strongroom_protocol::proto::key_list::{KeyList, SheetWords, security_policy};
+use strongroom_lists::computer_list::{ComputerList, Fault, Purpose};
+use strongroom_lists::key_list::{KeyList, SheetWords, security_policy};
 use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, GuardedRequest, LeftOutKey, RevealManyRequest,
 };
+use strongroom_values::ids::{RequestId, Timestamp};
+use strongroom_values::secrets::check_is_none;
 
 use super::{answer, guarded, or_problem};
 use crate::service::{ErrorKind, ServiceError};

@@ -30,9 +30,8 @@ use std::borrow::Borrow;
 use std::fmt::Display;
 
 use askama::DynTemplate;
-use strongroom_domain::compliance::{self, FindingKind};
-use strongroom_domain::latest;
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_values::ids::Timestamp;
+use strongroom_values::words::{FindingKind, Status};
 
 use super::PageResult;
 use super::frame::render;
@@ -110,31 +109,30 @@ impl PageRequest {
 
     /// Whether a computer meets the policy, and is lost. It is called lost instead.
     fn is_well_but_lost(&self, line: &MachineSummary) -> bool {
-        line.status == compliance::Status::Compliant && line.is_lost
+        line.status == Status::Compliant && line.is_lost
     }
 
     /// Whether a computer met the policy when its device was revoked. Nothing confirms that any more.
     fn is_well_but_revoked(&self, line: &MachineSummary) -> bool {
-        line.status == compliance::Status::Compliant && line.is_revoked
+        line.status == Status::Compliant && line.is_revoked
     }
 
     /// Whether a computer meets the policy, and still has a finding or an error. It is not simply called compliant.
     fn is_well_only_by_policy(&self, line: &MachineSummary) -> bool {
-        line.status == compliance::Status::Compliant && (!line.findings.is_empty() || line.error.is_some())
+        line.status == Status::Compliant && (!line.findings.is_empty() || line.error.is_some())
     }
 
-    fn status_class(&self, status: impl Borrow<compliance::Status>) -> &'static str {
+    fn status_class(&self, status: impl Borrow<Status>) -> &'static str {
         match status.borrow() {
-            compliance::Status::Compliant => "state",
-            compliance::Status::NonCompliant => "state bad",
-            compliance::Status::Unknown => "state none",
+            Status::Compliant => "state",
+            Status::NonCompliant => "state bad",
+            Status::Unknown => "state none",
             _ => "soft",
         }
     }
 
-    fn finding_class(&self, kind: impl Borrow<latest::FindingKind>) -> &'static str {
-        let Some(kind) = kind.borrow().released() else { return "bad" };
-        match kind {
+    fn finding_class(&self, kind: impl Borrow<FindingKind>) -> &'static str {
+        match kind.borrow() {
             FindingKind::KeyNotProved
             | FindingKind::KeyShared
             | FindingKind::MachineCloned

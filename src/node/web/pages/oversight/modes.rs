@@ -8,9 +8,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use strongroom_domain::compliance::policy::asks_for_pin;
 use strongroom_domain::latest::{AgentMode, CompliancePolicy};
-use strongroom_domain::machines::reported::words::Protector;
 use strongroom_domain::policy::patterns::{is_of_people, is_of_units};
-use strongroom_domain::values::ids::Invalid;
+use strongroom_values::ids::Invalid;
+use strongroom_values::words::Protector;
 use tokio::time::timeout;
 
 use crate::service::ServiceError;

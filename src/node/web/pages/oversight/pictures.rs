@@ -1,6 +1,6 @@
 //! The geometry of the two pictures of the fleet. They hold numbers, and no text of a user.
 
-use strongroom_domain::compliance::Status;
+use strongroom_values::words::Status;
 
 use crate::web::oversight::fleet::StatusCounts;
 

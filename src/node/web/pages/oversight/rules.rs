@@ -5,8 +5,8 @@ use serde_json::Value;
 use strongroom_domain::latest::AgentMode;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::values::ids::Invalid;
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_values::ids::Invalid;
+use strongroom_values::secrets::SecretKind;
 
 use super::modes::{self, ModeTable};
 use super::settings::{RuleSetting, SettingControl, SettingSection, sections_of, settings_of};

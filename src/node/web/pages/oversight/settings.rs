@@ -4,12 +4,12 @@ use std::fmt::Display;
 
 use serde_json::{Value, json};
 use strongroom_domain::machines::reported::Code;
-use strongroom_domain::machines::reported::words::{Cipher, Protector};
 use strongroom_domain::policy::document::LAPSE_DAYS_DEFAULT;
 use strongroom_domain::policy::patterns::is_of_people;
 use strongroom_domain::policy::retention::PURGE_AFTER_DAYS_DEFAULT;
-use strongroom_domain::values::ids::Invalid;
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_values::ids::Invalid;
+use strongroom_values::secrets::SecretKind;
+use strongroom_values::words::{Cipher, Protector};
 
 use super::group_lines;
 use crate::web::oversight::rules::PolicyKind;

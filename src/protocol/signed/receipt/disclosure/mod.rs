@@ -5,12 +5,11 @@
 //! node's disk is lost first, there never is a record.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit::journal::JournalPlace;
-use strongroom_domain::keys::KeyState;
-use strongroom_domain::values::ids::{
-    ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, UserName, VolumeId,
+use strongroom_values::ids::{
+    ClusterId, ClusterName, Identity, JournalPlace, KeyId, MachineId, Timestamp, UserName, VolumeId,
 };
-use strongroom_domain::values::sealed::Fingerprint;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::Fingerprint;
 
 use super::flat::flat_receipt;
 use crate::signed::json::{fingerprint, text};

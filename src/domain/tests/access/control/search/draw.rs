@@ -1,12 +1,13 @@
 //! The commands that Eve draws from.
 
+use strongroom_values::deposit::{Renaming, RowNotes};
+
 use super::*;
 use crate::access::credentials::invitations::Seat;
 use crate::access::matching::sources::SourceLink;
 use crate::access::people::accounts::{AccountStatus, ImportedAccount};
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::listings::{DeviceFact, Listing, Tie};
-use crate::command::filing::{Renaming, RowNotes};
 use crate::command::{AdmitNode, BatchedEscrow, DecideExemption, RemoveNode, RequestExemption, SalvagedKey};
 use crate::compliance::ExemptionRuling;
 use crate::keys::sources::ImportLog;

@@ -4,6 +4,8 @@ mod draw;
 
 use std::collections::BTreeSet;
 
+use strongroom_values::sealed::Fingerprint;
+
 use super::not_drawn::NOT_DRAWN;
 use super::*;
 use crate::access::records::labels::MachineLabel;
@@ -14,7 +16,6 @@ use crate::salvage::Change;
 use crate::testing::{node, variants_of};
 use crate::tests::company::dice::Dice;
 use crate::tests::search::{affordable, has_all_seeds, seeds};
-use crate::values::sealed::Fingerprint;
 
 const STEPS: usize = 150;
 const PER_DAY: usize = 3;
