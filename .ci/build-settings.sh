@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# How .ci/run and tests/long build. They start hundreds of nodes, so optimising saves more time than it takes.
+# How .ci/run and tests/long build. They start hundreds of nodes, so optimising the libraries saves more time
+# than it takes.
 # Source this file in the root of the repository to reuse that build for single tests.
 
 # For libraries. The wrapper chooses the level of our own crates.
