@@ -19,7 +19,7 @@ use strongroom_trail::line::link;
 
 use super::cursor::Cursor;
 use super::file::{ExportedSoFar, exported_so_far, unreadable};
-use super::{RECORDS_TEMPLATE, believed, last_expired, unreadable_checkpoint};
+use super::{RECORDS_TEMPLATE, believed, unreadable_checkpoint};
 use crate::args::ReadArgs;
 use crate::{Exit, Failure, Global, Printer};
 
@@ -172,7 +172,7 @@ impl Export<'_> {
         }
         let expectation =
             Expectation { after, after_hash, signed, all_signed: true, reaches: checkpoint.seq };
-        let expired = last_expired(trail.begin());
+        let expired = trail.last_expired();
         let checker = match after {
             0 => Checker::after_expiry(expired, expectation),
             last if last < expired.sequence => return Err(gap(last, expired.sequence)),

@@ -8,11 +8,9 @@ mod list;
 mod verify;
 
 use clap::Subcommand;
-use strongroom_protocol::proto::AuditBegin;
 use strongroom_protocol::signed::StatementError;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_protocol::tls::{CertificateFault, TlsError, TrustAnchors};
-use strongroom_trail::ChainHead;
 use strongroom_trail::check::SignedHead;
 use strongroom_util::error::chain;
 use strongroom_values::ids::Invalid;
@@ -46,11 +44,6 @@ impl AuditCommand {
             Self::Verify(verify) => verify.run(global, printer).await,
         }
     }
-}
-
-/// The last record that a node says has expired; zeros if none has. The records that follow must confirm it.
-fn last_expired(begin: &AuditBegin) -> ChainHead {
-    ChainHead { sequence: begin.expired_to, hash: begin.expired_hash[..].try_into().unwrap_or_default() }
 }
 
 /// Verifies a checkpoint and returns what its node signed. `place` names the checkpoint in errors.

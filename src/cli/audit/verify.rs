@@ -13,7 +13,7 @@ use strongroom_trail::ChainHead;
 use strongroom_trail::check::{Checked, Checker, Expectation, Fault, SignedHead, Tampering};
 
 use super::file::{expired_before, is_checkpoint, not_an_export, open, unreadable};
-use super::{RECORDS_TEMPLATE, believed, evidence, last_expired, unreadable_checkpoint};
+use super::{RECORDS_TEMPLATE, believed, evidence, unreadable_checkpoint};
 use crate::output::table;
 use crate::{Exit, Failure, Global, Printer};
 
@@ -131,7 +131,7 @@ impl VerifyCommand {
             .map_err(|error| unreadable_checkpoint("the node that answered", &error))?;
         let own = believed(&checkpoint, &trust, "the node that answered")?;
         let signed = trails.iter().filter_map(|trail| trail.signed).chain([own]).collect();
-        let expired = last_expired(trail.begin());
+        let expired = trail.last_expired();
         trails.iter_mut().for_each(|trail| trail.forget_if_before(expired));
         let mut checker = Checker::after_expiry(
             expired,
@@ -308,7 +308,9 @@ async fn against(client: &Client, checked: &Checked) -> Result<Result<(), Fault>
     let quorum = proto::Consistency::Quorum.into();
     let newest =
         proto::ReadAuditRequest { newest_first: true, limit: 1, consistency: quorum, ..Default::default() };
-    let begin = client.read_audit(&newest).await?.begin().clone();
+    let trail = client.read_audit(&newest).await?;
+    let (begin, expired) = (trail.begin().clone(), trail.last_expired());
+    drop(trail);
     let node = begin.freshness.as_ref().map_or(0, |freshness| freshness.node);
     let at_end = |sequence, kind, why| Ok(Err(Fault { sequence, kind, why, line: None }));
     if begin.head < last {
@@ -318,7 +320,6 @@ async fn against(client: &Client, checked: &Checked) -> Result<Result<(), Fault>
         );
         return at_end(begin.head + 1, Tampering::Inserted, why);
     }
-    let expired = last_expired(&begin);
     let differs = || {
         at_end(last, Tampering::Altered, format!("the exported record differs from the one on node {node}"))
     };

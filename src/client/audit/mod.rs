@@ -10,6 +10,7 @@ use strongroom_protocol::proto::{
     ReadAuditRequest,
 };
 use strongroom_protocol::signed::evidence::EVIDENCE_MAX_BYTES;
+use strongroom_trail::ChainHead;
 use tonic::Streaming;
 
 use super::attempts::made_here;
@@ -90,6 +91,12 @@ impl AuditTrail {
     /// The head of the trail, as the first answering node gave it.
     pub fn begin(&self) -> &AuditBegin {
         &self.begin
+    }
+
+    /// The last record that the node says has expired; zeros if none has. The records that follow must confirm it.
+    pub fn last_expired(&self) -> ChainHead {
+        let hash = self.begin.expired_hash[..].try_into().unwrap_or_default();
+        ChainHead { sequence: self.begin.expired_to, hash }
     }
 
     /// The next page, or `None` at the end.

@@ -9,7 +9,7 @@ use strongroom_client::check::{Checker, Expectation};
 use strongroom_client::proto::ReadAuditRequest;
 use strongroom_client::signed::checkpoint::Checkpoint;
 use strongroom_client::tls::{Tls, TlsPaths};
-use strongroom_client::{ChainHead, Client, ClientOptions};
+use strongroom_client::{Client, ClientOptions};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -22,16 +22,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::new(endpoints, tls.clone(), ClientOptions::default())?;
 
     let mut trail = client.read_audit(&ReadAuditRequest::default()).await?;
-    let begin = trail.begin();
     // Anybody can compute a chain of hashes. The signature of its head is what proves it.
-    let signed = Checkpoint::parse(&begin.checkpoint)?.verify_head(&tls.trust())?;
-    // If old records have expired, the checker demands the record that says so.
-    let expired = ChainHead {
-        sequence: begin.expired_to,
-        hash: begin.expired_hash.as_slice().try_into().unwrap_or_default(),
-    };
+    let signed = Checkpoint::parse(&trail.begin().checkpoint)?.verify_head(&tls.trust())?;
     let expected = Expectation { signed: vec![signed], all_signed: true, ..Expectation::default() };
-    let mut checker = Checker::after_expiry(expired, expected);
+    // If old records have expired, the checker demands the record that says so.
+    let mut checker = Checker::after_expiry(trail.last_expired(), expected);
     while let Some(page) = trail.next().await? {
         page.records.iter().for_each(|record| checker.line(&record.line));
     }

@@ -7,7 +7,6 @@ mod sheets;
 mod tests;
 
 use data_encoding::BASE64;
-use strongroom_domain::access::approvals::many::is_for_boot_media;
 use strongroom_protocol::proto::{RevealManyResponse, RevealedKey};
 use strongroom_values::ids::KeyId;
 use strongroom_values::secret::Secret;
@@ -50,13 +49,8 @@ impl KeyList {
                 );
             }
             Self::BootMedia => {
-                // A node of an older release also sends the other keys.
-                let is_usable = |key: &&RevealedKey| {
-                    let both = key.kind.parse().ok().zip(key.key_id.parse().ok());
-                    both.is_some_and(|(kind, id)| is_for_boot_media(kind, id))
-                };
                 pieces.extend(is_first.then(|| Secret::from(CSV_HEADER.to_owned())));
-                pieces.extend(page.keys.iter().filter(is_usable).map(csv_row));
+                pieces.extend(page.keys.iter().map(csv_row));
             }
             Self::Sheets(words) => {
                 pieces.extend(is_first.then(|| Secret::from(words.head(page.revealed_at_ms))));
