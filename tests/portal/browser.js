@@ -12,8 +12,12 @@ import { BROKEN, run, SOON_MS } from "./cluster.js";
 /** The accessibility checker is slow. The long run uses it on every page, and CI on the way to a key. */
 const CHECKED_IN_GATE = ["start-1280-light", "reason-360-dark", "key-1280-light", "self-360-dark"];
 
+/** The headless shell has Chromium's engine without its windows, and needs less time. The long run uses the whole browser. */
+const PROGRAMS = process.env.STRONGROOM_LONG ? ["chromium"] : ["chromium-headless-shell", "chromium"];
+const lookUp = PROGRAMS.map((program) => `command -v ${program}`).join(" || ");
+
 const browser = await chromium.launch({
-  executablePath: (await run("sh", ["-c", "command -v chromium"])).stdout.trim(),
+  executablePath: (await run("sh", ["-c", lookUp])).stdout.trim(),
   // The browser reaches nothing but this machine.
   args: [
     "--disable-quic",

@@ -469,7 +469,8 @@ impl<'a> Inputs<'a> {
             Value::Text(_) => (*name).to_owned(),
             _ => panic!("{method} takes no array"),
         }));
-        let declared = || declared.split_whitespace();
+        let declared = Vec::from_iter(declared.split_ascii_whitespace());
+        let declared = || declared.iter().copied();
         let is_declared = |name: &String| declared().any(|own| own.trim_start_matches('?') == name);
         let is_given = |name: &str| name.starts_with('?') || given.iter().any(|own| own == name);
         assert!(given.iter().all(is_declared) && declared().all(is_given), "{method}: {given:?}");
