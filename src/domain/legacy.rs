@@ -22,7 +22,7 @@ pub struct LegacyRule {
 
 impl LegacyRule {
     /// Whether the rule holds in this state.
-    pub fn holds<R: Rows>(self, rows: &R) -> Result<bool, StateError> {
+    pub fn holds(self, rows: &dyn Rows) -> Result<bool, StateError> {
         Ok(self.holds_at(features::feature_level(rows)?))
     }
 

@@ -1,6 +1,4 @@
 //! A replica in memory, and the commands that many tests begin with. Other crates get it with the feature `testing`.
-//!
-//! Whatever reaches `apply` is `#[inline]`, so that the rules are compiled for [`Memory`] only in a crate that calls it.
 #![allow(missing_docs, clippy::unwrap_used, reason = "only tests use it")]
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -40,7 +38,6 @@ pub struct TestReplica {
 
 impl TestReplica {
     /// A cluster at this feature level.
-    #[inline]
     pub fn new(level: FeatureLevel) -> Self {
         let mut replica = Self { state: Memory::new(), index: 0 };
         for action in [initialize(1), Action::RaiseFeatureLevel(level)] {
@@ -51,45 +48,38 @@ impl TestReplica {
     }
 
     /// Applies a new request.
-    #[inline]
     pub fn apply(&mut self, role: Role, action: Action) -> Reply {
         self.apply_at(role, Timestamp(1), action)
     }
 
     /// Applies a new request, in a command stamped `at`.
-    #[inline]
     pub fn apply_at(&mut self, role: Role, at: Timestamp, action: Action) -> Reply {
         self.index += 1;
         self.again(&Command { at, ..command(self.index.into(), role, action) })
     }
 
-    #[inline]
     pub fn set_policy_on(&mut self, on: u64, policy: String) -> Reply {
         let replaces = lookup::policy_version(&self.state).unwrap();
         self.apply_at(Role::Officer, day(on), Action::SetPolicy(SetPolicy { policy, replaces }))
     }
 
     /// Sets the period of the audit trail, which leaves a record on that day.
-    #[inline]
     pub fn keep_audit_for(&mut self, days: u32, on: u64) {
         let reply = self.set_policy_on(on, format!(r#"{{"retention": {{"audit_days": {days}}}}}"#));
         assert!(matches!(reply, Reply::PolicySet { .. }), "{reply:?}");
     }
 
     /// Takes one step of the expiry of audit records. Returns the last expired record.
-    #[inline]
     pub fn expire_on(&mut self, on: u64) -> u64 {
         assert_eq!(self.apply_at(Role::Node, day(on), Action::ExpireAudit), Reply::AuditExpired);
         self.expiry().last.sequence
     }
 
-    #[inline]
     pub fn expiry(&self) -> AuditExpiry {
         lookup::audit_expiry(&self.state).unwrap()
     }
 
     /// Applies a command that may have been applied before.
-    #[inline]
     pub fn again(&mut self, command: &Command) -> Reply {
         apply_to_end(&mut self.state, LogPosition { term: 1, index: self.index }, command)
     }
@@ -101,13 +91,11 @@ pub fn day(number: u64) -> Timestamp {
 }
 
 /// Applies a command once.
-#[inline]
-pub fn apply<S: State>(state: &mut S, position: LogPosition, command: &Command) -> Result<Reply, StateError> {
+pub fn apply(state: &mut dyn State, position: LogPosition, command: &Command) -> Result<Reply, StateError> {
     Ok(command.apply(state, position)?.reply)
 }
 
 /// Applies a command, and again with the sealings that it asks for, as a node does.
-#[inline]
 pub fn apply_to_end(state: &mut Memory, position: LogPosition, command: &Command) -> Reply {
     let again = |state: &mut Memory, action| {
         apply_to_end(state, position, &Command { action: Grown::Released(action), ..command.clone() })

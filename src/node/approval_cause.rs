@@ -12,7 +12,7 @@ use strongroom_domain::access::{self};
 use strongroom_domain::latest::{Cause, Denial};
 use strongroom_domain::policy::document::{Policy, WithoutQuorum};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_values::ids::{KeyId, MachineId};
 
 use crate::key_cause;
@@ -37,7 +37,7 @@ pub(crate) enum ApprovalCause {
 
 impl ApprovalCause {
     /// The causes of an open request. `is_degraded` says that it was made without a quorum.
-    pub fn of<R: Rows>(rows: &R, policy: &Policy, request: &Approval, is_degraded: bool) -> Vec<Self> {
+    pub fn of(rows: &dyn Rows, policy: &Policy, request: &Approval, is_degraded: bool) -> Vec<Self> {
         logging_errors(|| {
             let mut causes = Vec::from_iter(Need::of(rows, policy, request.key_id, now())?.map(Self::Key));
             // Not by id, because a request that is repeated during an outage gets a new one.
@@ -109,12 +109,12 @@ impl fmt::Display for ApprovalCause {
 }
 
 /// Whether a key unlocks a machine that is reported lost or stolen.
-pub(crate) fn unlocks_lost_machine<R: Rows>(rows: &R, key_id: KeyId) -> bool {
+pub(crate) fn unlocks_lost_machine(rows: &dyn Rows, key_id: KeyId) -> bool {
     logging_errors(|| lookup::key(rows, key_id)?.map_or(Ok(false), |key| need::is_lost(rows, &key)))
 }
 
 /// Whether a machine is reported lost or stolen.
-pub(crate) fn is_lost<R: Rows>(rows: &R, machine: &MachineId) -> bool {
+pub(crate) fn is_lost(rows: &dyn Rows, machine: &MachineId) -> bool {
     logging_errors(|| Ok(access::lookup::access(rows, machine)?.is_some_and(|own| own.life.loss.is_some())))
 }
 

@@ -64,7 +64,7 @@ pub(crate) fn explanation(cause: Cause) -> String {
 
 /// The cause behind the `stored` reason for which `user` was refused `key`. `None` if this replica now comes to another reason, because
 /// it lags or the computer has changed since.
-pub(crate) fn behind<R: Rows>(rows: &R, stored: Reason, key: KeyId, user: &UserName) -> Option<Cause> {
+pub(crate) fn behind(rows: &dyn Rows, stored: Reason, key: KeyId, user: &UserName) -> Option<Cause> {
     let find = || -> Result<Option<Cause>, StateError> {
         let Some(key) = lookup::key(rows, key)? else { return Ok(None) };
         cause_for(rows, &lookup::policy(rows)?, &key, user, now()).map(Some)

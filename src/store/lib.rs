@@ -69,7 +69,7 @@
 //! |---|---|
 //! | [`directory`] | the data directory, its identity and lock |
 //! | `files` | durable file operations |
-//! | [`mod@format`] | versioned encoding; the only file that names bincode |
+//! | [`mod@format`] | how values and log entries are stored |
 //! | [`log`] | the Raft log, over raft-log |
 //! | [`state_store`] | the replicated state: apply, view, snapshot, install |
 //! | `shared`, `memtable`, `versions`, `database`, `database_dir`, `flusher`, `rebuild`, [`scan`], `scrub` | its parts |
@@ -138,7 +138,6 @@ pub mod watermark;
 
 use std::io;
 use std::path::{Path, PathBuf};
-
 use strongroom_domain::state::StateError;
 
 /// A failure of this node's storage: of its disk or of this program, never of a caller.

@@ -329,7 +329,7 @@ impl StateStore {
             Payload::Commands(commands) => {
                 let mut state = Cached::new(&mut transaction);
                 for bytes in commands {
-                    replies.push(decode_command(position, bytes)?.apply_cached(&mut state, position)?);
+                    replies.push(decode_command(position, bytes)?.apply(&mut state, position)?);
                 }
             }
             Payload::Membership(bytes) => applied.membership = Some((position, bytes.to_vec())),

@@ -7,16 +7,14 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
-use strongroom_domain::command::Command;
-use strongroom_domain::latest::Answer;
-use strongroom_domain::state::{Row, Rows, State, StateError, Table};
+use strongroom_domain::state::{Encode, Row, Rows, State, StateError, Table, decode_row};
 use strongroom_util::metrics::Counters;
 use strongroom_values::ids::LogPosition;
 
+use super::StoreError;
 use super::applied::{Applied, Effect};
 use super::database::{Database, ShortKey};
 use super::memtable::{Changes, Epoch, MemtableRows, RowChange, is_only_row};
-use super::{StoreError, format};
 use crate::metrics::Reader;
 
 /// The rows that a transaction writes share buffers of this size.
@@ -52,7 +50,7 @@ impl View {
     }
 
     /// The value under the key of a row, from the memtable or else from the database.
-    fn value(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         if !is_only_row(key) {
             self.count_read();
         }
@@ -64,7 +62,7 @@ impl View {
 
     /// At most `limit` values whose keys are in `range`. `changes` mask the memtable, which masks the
     /// database.
-    fn values(&self, range: &PrefixRange, changes: &Changes, limit: usize) -> Result<Vec<Bytes>, StoreError> {
+    fn range(&self, range: &PrefixRange, changes: &Changes, limit: usize) -> Result<Vec<Bytes>, StoreError> {
         self.count_read();
         unless_damaged(|| self.merge(range, changes, limit))
     }
@@ -123,11 +121,7 @@ pub(super) struct PrefixRange {
 }
 
 impl PrefixRange {
-    pub(super) fn new<R: Row>(prefix: &[u8], after: Option<&[u8]>) -> Self {
-        Self::in_table(R::TABLE, prefix, after)
-    }
-
-    fn in_table(table: Table, prefix: &[u8], after: Option<&[u8]>) -> Self {
+    pub(super) fn new(table: Table, prefix: &[u8], after: Option<&[u8]>) -> Self {
         let first = short_key(table, prefix);
         let mut end = first.clone();
         // `end` is the first key behind all that begin with `first`. It exists: table numbers are below 255.
@@ -152,16 +146,10 @@ pub(super) fn row_key<R: Row>(key: &[u8]) -> Vec<u8> {
 }
 
 /// The [`row_key`], without an allocation.
-fn short_key(table: Table, key: &[u8]) -> ShortKey {
+pub(super) fn short_key(table: Table, key: &[u8]) -> ShortKey {
     let mut whole = ShortKey::from(&[table as u8]);
     whole.extend_from_slice_copy(key);
     whole
-}
-
-pub(super) fn decode<R: Row>(value: &[u8]) -> Result<R, StateError> {
-    format::decode(value).map_err(|error| {
-        StateError(format!("a record in the table {:?} cannot be read: {error}", R::TABLE).into())
-    })
 }
 
 impl From<StoreError> for StateError {
@@ -171,13 +159,18 @@ impl From<StoreError> for StateError {
 }
 
 impl Rows for View {
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        self.value(&short_key(R::TABLE, key))?.map(|value| decode(&value)).transpose()
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        Ok(self.get(&short_key(table, key))?)
     }
 
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        let values = self.values(&PrefixRange::new::<R>(prefix, after), &Changes::new(), limit)?;
-        values.iter().map(|value| decode(value)).collect()
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        Ok(self.range(&PrefixRange::new(table, prefix, after), &Changes::new(), limit)?)
     }
 }
 
@@ -210,35 +203,26 @@ impl Transaction {
         }
     }
 
-    /// Applies `command`. Other crates call this, and not the generic [`Command::apply`], so that the rules are compiled once.
-    ///
-    /// # Errors
-    /// As [`Command::apply`].
-    #[inline(never)]
-    pub fn apply(&mut self, command: &Command, position: LogPosition) -> Result<Answer, StateError> {
-        command.apply(self, position)
-    }
-
     /// The rows of one table that it has written.
     pub(super) fn written<R: Row>(&self) -> Result<Vec<R>, StateError> {
         let own = self.changes.iter().filter(|(key, _)| key[0] == R::TABLE as u8);
-        own.filter_map(|(_, change)| change.as_deref()).map(decode).collect()
+        own.filter_map(|(_, change)| change.as_deref()).map(decode_row).collect()
     }
 
     /// The value under the key of a row.
-    fn value(&self, key: &[u8]) -> Result<RowChange, StoreError> {
+    fn get(&self, key: &[u8]) -> Result<RowChange, StoreError> {
         if self.changed_tables & table_bit(key) != 0
             && let Some(change) = self.changes.get(key)
         {
             return Ok(change.clone());
         }
         if is_only_row(key) {
-            return self.view.value(key);
+            return self.view.get(key);
         }
         if let Some(value) = self.read.borrow().get(key) {
             return Ok(value.clone());
         }
-        let value = self.view.value(key)?;
+        let value = self.view.get(key)?;
         self.read.borrow_mut().insert(ShortKey::from(key), value.clone());
         Ok(value)
     }
@@ -249,7 +233,7 @@ impl Transaction {
         let mut read = read.into_inner();
         let mut failure = None;
         changes.retain(|key, after| {
-            let before = match read.remove(&key[..]).map_or_else(|| view.value(key), Ok) {
+            let before = match read.remove(&key[..]).map_or_else(|| view.get(key), Ok) {
                 Ok(before) => before,
                 Err(error) => {
                     failure = Some(error);
@@ -271,13 +255,13 @@ impl Transaction {
     }
 
     /// The key and the value of `row`.
-    fn encode<R: Row>(&mut self, row: &R) -> (Bytes, Bytes) {
+    fn encode(&mut self, table: Table, key: &[u8], row: &dyn Encode) -> (Bytes, Bytes) {
         let Self { encoded, written, .. } = self;
         encoded.clear();
-        encoded.push(R::TABLE as u8);
-        encoded.extend_from_slice(&row.key());
+        encoded.push(table as u8);
+        encoded.extend_from_slice(key);
         let key_bytes = encoded.len();
-        format::encode_into(row, encoded);
+        row.encode_into(encoded);
         if written.capacity() < encoded.len() {
             *written = BytesMut::with_capacity(WRITTEN_BUFFER_BYTES.max(encoded.len()));
         }
@@ -298,46 +282,46 @@ fn table_bit(key: &[u8]) -> u128 {
 }
 
 impl Rows for Transaction {
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        self.value(&short_key(R::TABLE, key))?.map(|value| decode(&value)).transpose()
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        Ok(self.get(&short_key(table, key))?)
     }
 
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        let is_changed = self.changed_tables & table_bit(&[R::TABLE as u8]) != 0;
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        let is_changed = self.changed_tables & table_bit(&[table as u8]) != 0;
         let changes = if is_changed { &self.changes } else { &Changes::new() };
-        let values = self.view.values(&PrefixRange::new::<R>(prefix, after), changes, limit)?;
-        values.iter().map(|value| decode(value)).collect()
+        Ok(self.view.range(&PrefixRange::new(table, prefix, after), changes, limit)?)
     }
 }
 
 impl State for Transaction {
-    fn put<R: Row>(&mut self, row: &R) {
-        let (key, value) = self.encode(row);
-        self.change(key, Some(value));
-    }
-
-    fn put_new<R: Row>(&mut self, row: &R) {
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool) {
         debug_assert!(
-            !matches!(self.row::<R>(&row.key()), Ok(Some(_))),
-            "a row of table {:?} that was to be new is there",
-            R::TABLE
+            !is_new || !matches!(self.value(table, key), Ok(Some(_))),
+            "a row of table {table:?} that was to be new is there"
         );
-        let (key, value) = self.encode(row);
-        let new = ShortKey::from(&key[..]);
+        let (whole_key, value) = self.encode(table, key, row);
         // A row that an earlier command of this entry removed may have existed before the entry.
-        if self.change(key, Some(value)) {
-            self.read.get_mut().insert(new, None);
+        if self.change(whole_key, Some(value)) && is_new {
+            self.read.get_mut().insert(short_key(table, key), None);
         }
     }
 
-    fn delete<R: Row>(&mut self, key: &[u8]) {
-        self.change(row_key::<R>(key).into(), None);
+    fn remove(&mut self, table: Table, key: &[u8]) {
+        self.change(short_key(table, key).into_vec().into(), None);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use crate::format;
     use strongroom_domain::cluster::DepartedNode;
+    use strongroom_domain::state::StateExt as _;
     use strongroom_values::ids::Timestamp;
 
     use super::*;

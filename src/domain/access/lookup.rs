@@ -8,34 +8,34 @@ use crate::access::credentials::source::SessionGeneration;
 use crate::access::disclosure::tallies::{DenialTally, RevealTally};
 #[doc(inline)]
 pub use crate::access::records::lookup::access;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The requests for approval that have not expired at `now`, granted or not, ordered by key.
-pub fn approvals<S: Rows>(rows: &S, now: Timestamp) -> Result<Vec<Approval>, StateError> {
+pub fn approvals(rows: &dyn Rows, now: Timestamp) -> Result<Vec<Approval>, StateError> {
     let mut approvals: Vec<Approval> = rows.rows(&[], None, APPROVALS_MAX)?;
     approvals.retain(|approval| approval.expires_at > now);
     Ok(approvals)
 }
 
 /// The request for approval with this id, even if it is granted or expired. This scans all requests, which are few.
-pub fn approval<S: Rows>(rows: &S, id: RequestId) -> Result<Option<Approval>, StateError> {
+pub fn approval(rows: &dyn Rows, id: RequestId) -> Result<Option<Approval>, StateError> {
     let approvals: Vec<Approval> = rows.rows(&[], None, APPROVALS_MAX)?;
     Ok(approvals.into_iter().find(|approval| approval.id == id))
 }
 
 /// Recent reveals to `person`, or to everybody if that is `None`.
-pub fn reveals<S: Rows>(rows: &S, person: Option<String>) -> Result<RevealTally, StateError> {
+pub fn reveals(rows: &dyn Rows, person: Option<String>) -> Result<RevealTally, StateError> {
     let row = rows.row(&RevealTally::row_key(person.as_deref()))?;
     Ok(row.unwrap_or_else(|| RevealTally::none(person)))
 }
 
 /// The current generation of the sessions of `person`.
-pub fn session_generation<S: Rows>(rows: &S, person: &str) -> Result<u64, StateError> {
+pub fn session_generation(rows: &dyn Rows, person: &str) -> Result<u64, StateError> {
     Ok(rows.row::<SessionGeneration>(person.as_bytes())?.map_or(0, |row| row.current))
 }
 
 /// Recent denials of `person`.
-pub fn denials<S: Rows>(rows: &S, person: &str) -> Result<DenialTally, StateError> {
+pub fn denials(rows: &dyn Rows, person: &str) -> Result<DenialTally, StateError> {
     let row = rows.row(&DenialTally::row_key(person))?;
     let none = || DenialTally { person: person.to_owned(), slots: Slots::default(), unrecorded: 0 };
     Ok(row.unwrap_or_else(none))

@@ -31,7 +31,7 @@ pub(crate) mod decision;
 pub mod disclosure;
 mod load;
 pub mod lookup;
-pub(crate) mod matching;
+pub mod matching;
 pub mod names;
 pub mod people;
 pub mod records;

@@ -70,9 +70,9 @@ pub use crate::policy::reason::{REASON_MAX_BYTES, check_reason};
 use crate::policy::{Operation, allows, is_second};
 use crate::reports::lookup;
 use crate::state::cache::Cached;
-use crate::state::growth::{Cascading, Grown};
+use crate::state::growth::Grown;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, State, StateError, StateExt as _};
 
 /// Longest network address of a caller, in bytes: an IPv6 address with zone and port.
 pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;
@@ -86,17 +86,11 @@ impl Command {
     /// # Errors
     /// [`StateError`] if the storage fails or a row is missing. The replica must stop, and drop what this call
     /// wrote.
-    pub fn apply<S: State>(&self, state: &mut S, position: LogPosition) -> Result<Answer, StateError> {
-        self.apply_cached(&mut Cached::new(state), position)
-    }
-
-    /// As [`Command::apply`]. The commands of one entry share their cache, so they decode the policy and the keyring only once.
-    pub fn apply_cached<S: State>(
-        &self,
-        state: &mut Cached<&mut S>,
-        position: LogPosition,
-    ) -> Result<Answer, StateError> {
-        let state = &mut Cascading(state);
+    pub fn apply(&self, state: &mut dyn State, position: LogPosition) -> Result<Answer, StateError> {
+        // The commands of one entry share a cache, so that they decode the policy and the keyring only once.
+        if state.cache().is_none() {
+            return self.apply(&mut Cached::new(state), position);
+        }
         let mut pending_import_denial = None;
         let outcome = ApplyContext::begin(state, position, self).and_then(|(mut context, cluster)| {
             let outcome = context.dispatch(cluster.as_deref());
@@ -117,8 +111,8 @@ impl Command {
 }
 
 /// The state and the working data of the command that is being applied.
-pub(crate) struct ApplyContext<'a, S> {
-    state: &'a mut S,
+pub(crate) struct ApplyContext<'a> {
+    state: &'a mut dyn State,
     command: &'a Command,
     position: LogPosition,
     /// The effective time of the command, which is never earlier than that of the previous command.
@@ -134,16 +128,14 @@ pub(crate) struct ApplyContext<'a, S> {
     imported: control::users::ImportedUsers,
 }
 
-impl<'a, S: State> ApplyContext<'a, S> {
+impl<'a> ApplyContext<'a> {
     /// Runs the checks that apply to every command. Also returns the cluster's record, unless it is uninitialised.
     fn begin(
-        state: &'a mut S,
+        state: &'a mut dyn State,
         position: LogPosition,
         command: &'a Command,
     ) -> Result<(Self, Option<Arc<ClusterRecord>>), ApplyError> {
         let cluster = state.shared::<ClusterRecord>(ONLY_ROW)?;
-        #[cfg(test)]
-        crate::tests::pinned::recorder::record(position, command, cluster.is_none());
         let cluster_name = match (&cluster, command.action.released()) {
             (Some(cluster), _) => &cluster.name,
             (None, Some(Action::Initialize(first))) => &first.name,

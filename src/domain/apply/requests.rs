@@ -16,7 +16,7 @@ use crate::latest::{Denial, RequestFields};
 use crate::legacy;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::number_key;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// The domain separator of the request digest, with the version of its layout. Changing it only causes retries that
 /// span the upgrade to be refused.
@@ -27,7 +27,7 @@ const REQUEST_LABEL: &str = "strongroom request v1";
 /// # Errors
 /// [`Refusal::Conflict`] if the id was used for a different request. The digest includes the caller, so nobody gets an
 /// answer that was given to someone else. A [remembered denial](remember_denial) is returned as an error again.
-pub(crate) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<Reply>, ApplyError> {
+pub(crate) fn answered(context: &ApplyContext<'_>) -> Result<Option<Reply>, ApplyError> {
     let request = context.command.request;
     let Some(row) = context.state.row::<RequestRow>(&request.row_key())? else { return Ok(None) };
     if row.digest != digest(context.command) {
@@ -44,29 +44,20 @@ pub(crate) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option
 }
 
 /// The remembered answer to `command`, which is not the one being applied.
-pub(crate) fn remembered<S: State>(
-    context: &ApplyContext<'_, S>,
-    command: &Command,
-) -> Result<Option<Reply>, StateError> {
+pub(crate) fn remembered(context: &ApplyContext<'_>, command: &Command) -> Result<Option<Reply>, StateError> {
     let row = context.state.row::<RequestRow>(&command.request.row_key())?;
     Ok(row.filter(|row| row.digest == digest(command)).map(|row| row.reply))
 }
 
 /// Remembers the answer to this request. If there are too many, the oldest is forgotten.
-pub(crate) fn remember<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    reply: Reply,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn remember(context: &mut ApplyContext<'_>, reply: Reply) -> Result<Reply, ApplyError> {
     let command = context.command;
     put(context, command, &reply)?;
     Ok(reply)
 }
 
 /// Remembers that this request is denied, and returns that error.
-pub(crate) fn remember_denial<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    denial: Denial,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn remember_denial(context: &mut ApplyContext<'_>, denial: Denial) -> Result<Reply, ApplyError> {
     remember(context, Reply::Refused(denial.into()))?;
     if !legacy::DENIALS_AS_TEXT.holds(context.state)? {
         RequestFields { denial: Some(denial), ..RequestFields::default() }
@@ -76,8 +67,8 @@ pub(crate) fn remember_denial<S: State>(
 }
 
 /// Remembers an answer to `command`, which is not the one being applied, unless its request id already has an answer.
-pub(crate) fn remember_as<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn remember_as(
+    context: &mut ApplyContext<'_>,
     command: &Command,
     reply: Reply,
 ) -> Result<(), StateError> {
@@ -93,11 +84,7 @@ pub(crate) fn is_note(reply: &Reply) -> bool {
     matches!(reply, Reply::Reconciled { .. })
 }
 
-fn put<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    command: &Command,
-    reply: &Reply,
-) -> Result<(), StateError> {
+fn put(context: &mut ApplyContext<'_>, command: &Command, reply: &Reply) -> Result<(), StateError> {
     let request = command.request;
     let row = RequestRow { request, digest: digest(command), reply: reply.clone() };
     // The answer replaces an earlier one, such as a placeholder (see `is_note`), and reuses its slot.

@@ -136,7 +136,7 @@ impl UnappliedKey {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn judged<R: Rows>(&self, rows: &R) -> Result<Option<SalvagedKey>, StateError> {
+    pub fn judged(&self, rows: &dyn Rows) -> Result<Option<SalvagedKey>, StateError> {
         let Self { key, is_salvaged } = self;
         let Some(id) = missing(rows, key.id, &key.fingerprint, package_bytes(&key.sealed_package))? else {
             return Ok(None);
@@ -173,7 +173,7 @@ impl UnappliedKey {
 /// Whether the computer of `key` is unknown although the key is more than a day old. A device would have retried its
 /// escrow by now, so the computer may have been purged. Salvaging the key recreates the computer's record, which an
 /// officer must be told about.
-fn may_be_of_purged_machine<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+fn may_be_of_purged_machine(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
     let age_ms = lookup::heads(rows)?.last_stamp.0.saturating_sub(key.escrowed_at.0);
     Ok(age_ms > DAY_MS && lookup::machine(rows, &key.machine)?.is_none())
 }

@@ -9,7 +9,7 @@ use crate::audit::AuditRecord;
 use crate::compliance::latest::CompliancePolicy;
 use crate::policy::latest::Policy;
 use crate::state::rows::number_key;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Stands for the approver of a reveal if the record of the approval was not found.
 pub const APPROVER_UNKNOWN: &str = "unknown";
@@ -21,7 +21,7 @@ const APPROVAL_DISTANCE_MAX: u64 = 16 * PAGE_RECORDS_MAX;
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn approver_of<S: Rows>(rows: &S, record: &AuditRecord) -> Result<Option<String>, StateError> {
+pub fn approver_of(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<String>, StateError> {
     let to = record.sequence.saturating_sub(1);
     let Some(event) = record.event.released() else { return Ok(None) };
     let approval = match event {
@@ -110,7 +110,7 @@ impl PolicyVersion {
 mod tests {
     use super::*;
     use crate::audit::tests::{chain, every_event, reveal};
-    use crate::state::State as _;
+    use crate::state::StateExt as _;
     use crate::state::memory::Memory;
 
     const OLGA: &str = "spiffe://acme/officer/olga";

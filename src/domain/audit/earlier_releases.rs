@@ -19,7 +19,7 @@ use crate::legacy;
 use crate::machines::UserMachine;
 use crate::state::growth::AddedRow;
 use crate::state::rows::{ONLY_ROW, number_key};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most machines of a name that are read.
 const MACHINES_READ_MAX: usize = 256;
@@ -63,9 +63,9 @@ pub struct LaterUndos {
 
 impl LaterUndos {
     /// Moves the place back over `record`. Returns the names of the leaver, if it is about one.
-    pub(crate) fn go_back<'a, R: Rows>(
+    pub(crate) fn go_back<'a>(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         record: &'a AuditRecord,
     ) -> Result<&'a [UserName], StateError> {
         match record.event.released() {
@@ -102,9 +102,9 @@ impl LaterUndos {
     }
 
     /// Whether a machine proves that the release of `names` at the time `at` left them their machines.
-    fn has_kept_machine<R: Rows>(
+    fn has_kept_machine(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         names: &[UserName],
         at: Timestamp,
     ) -> Result<bool, StateError> {
@@ -152,7 +152,7 @@ pub(crate) type Leavers = BTreeMap<UserName, (Timestamp, ChainHead)>;
 
 /// The leavers of level 12 after the record `after`, unless the upgrade has finished. It reads all those records, so apply must
 /// not call it.
-pub(crate) fn pending_leavers<R: Rows>(rows: &R, after: u64) -> Result<Leavers, StateError> {
+pub(crate) fn pending_leavers(rows: &dyn Rows, after: u64) -> Result<Leavers, StateError> {
     let (mut leavers, mut undos) = (Leavers::new(), LaterUndos::default());
     let until = match ReleaseProgress::read(rows, ONLY_ROW)? {
         Some(_) => recorded_since(rows)?,

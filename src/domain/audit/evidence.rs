@@ -150,9 +150,9 @@ impl PeriodRecords {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn include<S: Rows>(
+    pub fn include(
         &mut self,
-        rows: &S,
+        rows: &dyn Rows,
         record: &AuditRecord,
         policy_before: Option<&str>,
     ) -> Result<(), StateError> {
@@ -218,7 +218,8 @@ impl HeldExemption {
 mod tests {
     use super::*;
     use crate::audit::tests::{chain, every_event};
-    use crate::state::State as _;
+
+    use crate::state::StateExt as _;
     use crate::state::memory::Memory;
 
     #[test]

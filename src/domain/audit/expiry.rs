@@ -19,7 +19,7 @@ use super::{AuditEvent, lookup};
 use crate::audit::AuditRecord;
 use crate::policy;
 use crate::state::rows::{ONLY_ROW, number_key, row};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Days in which nothing expires after the period was shortened, so that a mistake can be taken back.
 pub const GRACE_DAYS: u64 = 7;
@@ -55,7 +55,7 @@ impl AuditExpiry {
     }
 
     /// Whether the stored trail has the record that names this beginning.
-    pub(super) fn has_evidence<S: Rows>(&self, rows: &S) -> Result<bool, StateError> {
+    pub(super) fn has_evidence(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         let record: Option<AuditRecord> = rows.row(&number_key(self.evidence))?;
         Ok(self.evidence > self.last.sequence
             && record.is_some_and(|record| last_expired(&record.event) == Some(self.last)))
@@ -66,7 +66,7 @@ impl AuditExpiry {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn last_due<S: Rows>(rows: &S, now: Timestamp) -> Result<Option<(AuditRecord, u32)>, StateError> {
+pub fn last_due(rows: &dyn Rows, now: Timestamp) -> Result<Option<(AuditRecord, u32)>, StateError> {
     let expiry = lookup::audit_expiry(rows)?;
     if now < expiry.paused_until {
         return Ok(None);

@@ -97,8 +97,8 @@ pub struct ApprovalSteps {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn recent<R: Rows>(
-    rows: &R,
+pub fn recent(
+    rows: &dyn Rows,
     journal: &[JournalEntry],
     now: Timestamp,
 ) -> Result<Vec<KeyRequest>, StateError> {

@@ -15,7 +15,7 @@ use crate::access::records::denial::Denial;
 use crate::compliance::latest::RecoveryCause;
 use crate::state::growth::{AddedRow, Grown};
 use crate::state::rows::{number_key, row};
-use crate::state::{Rows, StateError, Table};
+use crate::state::{Rows, RowsExt as _, StateError, Table};
 
 /// One link of the audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,7 +164,7 @@ impl AuditRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn after<R: Rows>(rows: &R, sequence: u64, limit: usize) -> Result<Vec<Self>, StateError> {
+    pub fn after(rows: &dyn Rows, sequence: u64, limit: usize) -> Result<Vec<Self>, StateError> {
         rows.rows(&[], Some(&number_key(sequence)), limit.min(AUDIT_PAGE_MAX))
     }
 
@@ -177,7 +177,7 @@ impl AuditRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn denial_cause<R: Rows>(&self, rows: &R) -> Result<Option<DenialCause>, StateError> {
+    pub fn denial_cause(&self, rows: &dyn Rows) -> Result<Option<DenialCause>, StateError> {
         if self.event.kind() != EventKind::KeysDenied {
             return Ok(None);
         }

@@ -10,24 +10,24 @@ use super::expiry::AuditExpiry;
 use super::journal::{JournalEntry, ReconciledEntry};
 use crate::audit::AuditRecord;
 use crate::state::rows::{ONLY_ROW, number_key};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most audit records read at once.
 pub const AUDIT_PAGE_MAX: usize = 1_000;
 
 /// The last stamp and the head of the audit chain.
-pub fn heads<S: Rows>(rows: &S) -> Result<Heads, StateError> {
+pub fn heads(rows: &dyn Rows) -> Result<Heads, StateError> {
     Ok(rows.row(ONLY_ROW)?.unwrap_or_default())
 }
 
 /// How far the audit trail has expired.
-pub fn audit_expiry<S: Rows>(rows: &S) -> Result<AuditExpiry, StateError> {
+pub fn audit_expiry(rows: &dyn Rows) -> Result<AuditExpiry, StateError> {
     Ok(rows.row(ONLY_ROW)?.unwrap_or_default())
 }
 
 /// The head that the audit chain had at record `sequence`. `None` beyond the end of the trail, and before the last
 /// expired record.
-pub fn audit_head_at<S: Rows>(rows: &S, sequence: u64) -> Result<Option<ChainHead>, StateError> {
+pub fn audit_head_at(rows: &dyn Rows, sequence: u64) -> Result<Option<ChainHead>, StateError> {
     let last = audit_expiry(rows)?.last;
     if sequence <= last.sequence {
         return Ok((sequence == last.sequence).then_some(last));
@@ -36,13 +36,13 @@ pub fn audit_head_at<S: Rows>(rows: &S, sequence: u64) -> Result<Option<ChainHea
 }
 
 /// The row that says that a journal entry was audited. Another entry in its place does not count.
-pub fn reconciled<S: Rows>(rows: &S, entry: &JournalEntry) -> Result<Option<ReconciledEntry>, StateError> {
+pub fn reconciled(rows: &dyn Rows, entry: &JournalEntry) -> Result<Option<ReconciledEntry>, StateError> {
     rows.row(&ReconciledEntry::row_key(&entry.place, &entry.hash()))
 }
 
 /// Those of `entries` that are not audited. Without a quorum that is all of them, which takes one read for each journal.
-pub(crate) fn unreconciled<'e, S: Rows>(
-    rows: &S,
+pub(crate) fn unreconciled<'e>(
+    rows: &dyn Rows,
     entries: impl Iterator<Item = &'e JournalEntry>,
 ) -> Result<Vec<&'e JournalEntry>, StateError> {
     // For each journal, a number after which nothing is audited.
@@ -64,7 +64,7 @@ pub(crate) fn unreconciled<'e, S: Rows>(
 
 /// Whether another entry was audited in the place of this one. Then the journal of one of them was restored from an
 /// older copy, or two nodes use it.
-pub fn is_displaced<S: Rows>(rows: &S, entry: &JournalEntry) -> Result<bool, StateError> {
+pub fn is_displaced(rows: &dyn Rows, entry: &JournalEntry) -> Result<bool, StateError> {
     let there: Vec<ReconciledEntry> = rows.rows(&entry.place.row_key(), None, 2)?;
     let hash = entry.hash();
     Ok(there.iter().any(|known| known.hash != hash))
@@ -72,7 +72,7 @@ pub fn is_displaced<S: Rows>(rows: &S, entry: &JournalEntry) -> Result<bool, Sta
 
 /// Whether an entry was audited that comes after `last`, the last one that a journal has. Then the journal was restored
 /// from an older copy.
-pub fn is_put_back<S: Rows>(rows: &S, last: &JournalPlace) -> Result<bool, StateError> {
+pub fn is_put_back(rows: &dyn Rows, last: &JournalPlace) -> Result<bool, StateError> {
     let after = ReconciledEntry::row_key(last, &[u8::MAX; 32]);
     let later: Vec<ReconciledEntry> = rows.rows(last.journal.as_bytes(), Some(&after), 1)?;
     Ok(!later.is_empty())

@@ -53,9 +53,9 @@ pub fn follow(records: &[AuditRecord], from: ChainHead) -> Result<ChainHead, Bro
 }
 
 /// The records in the rows of a replica.
-struct StoredRecords<'a, S>(&'a S);
+struct StoredRecords<'a>(&'a dyn Rows);
 
-impl<S: Rows> StoredTrail for StoredRecords<'_, S> {
+impl StoredTrail for StoredRecords<'_> {
     type Error = StateError;
 
     fn links_after(&self, sequence: u64) -> Result<Vec<Link>, StateError> {
@@ -73,10 +73,7 @@ impl<S: Rows> StoredTrail for StoredRecords<'_, S> {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn follow_stored<S: Rows>(
-    rows: &S,
-    from: ChainHead,
-) -> Result<Result<ChainHead, BrokenChain>, StateError> {
+pub fn follow_stored(rows: &dyn Rows, from: ChainHead) -> Result<Result<ChainHead, BrokenChain>, StateError> {
     let expiry = lookup::audit_expiry(rows)?;
     if from.sequence < expiry.last.sequence {
         return Ok(if expiry.has_evidence(rows)? { Ok(expiry.last) } else { Err(BrokenChain(1)) });

@@ -10,7 +10,7 @@ use super::AuditEvent;
 use super::latest::AddedEvent;
 use super::line::camel;
 use crate::state::rows::row;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most receivers of a cluster.
 pub const RECEIVERS_MAX: usize = 64;
@@ -62,12 +62,12 @@ impl ReceiverRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds below.
-    pub fn read<R: Rows>(rows: &R, name: &str) -> Result<Option<Self>, StateError> {
+    pub fn read(rows: &dyn Rows, name: &str) -> Result<Option<Self>, StateError> {
         rows.row(name.as_bytes())
     }
 
     /// All receivers, by name.
-    pub fn all<R: Rows>(rows: &R) -> Result<Vec<Self>, StateError> {
+    pub fn all(rows: &dyn Rows) -> Result<Vec<Self>, StateError> {
         rows.rows(&[], None, RECEIVERS_MAX)
     }
 }

@@ -16,7 +16,7 @@ use crate::audit::AuditRecord;
 use crate::keys::prefix::KeyIdPrefix;
 use crate::state::growth::Undecoded;
 use crate::state::rows::number_key;
-use crate::state::{Row, Rows, StateError, Table};
+use crate::state::{Row, Rows, RowsExt as _, StateError, Table};
 
 /// Most records read for one page.
 pub const PAGE_RECORDS_MAX: u64 = 256;
@@ -26,6 +26,7 @@ type StoredRecord = AuditRecord<Undecoded<AuditEvent, AddedEvent>>;
 
 impl Row for StoredRecord {
     const TABLE: Table = Table::Audit;
+    const IS_CACHED: bool = false;
 
     fn key(&self) -> Vec<u8> {
         number_key(self.sequence)
@@ -72,7 +73,7 @@ impl Filter {
     ///
     /// The record of an import lists hundreds of computers and users, and such records are most of a trail's bytes. So one is
     /// decoded only if it passes the other conditions, and its bytes contain the names that are asked for.
-    fn pick<S: Rows>(&self, rows: &S, stored: StoredRecord) -> Result<Option<AuditRecord>, StateError> {
+    fn pick(&self, rows: &dyn Rows, stored: StoredRecord) -> Result<Option<AuditRecord>, StateError> {
         let (head, event) = stored.split();
         if let Some(list) = event.fields_of("UsersImported") {
             let without_list = Event::Added(AddedEvent::UsersImported { import: None, machines: Vec::new() });
@@ -105,7 +106,7 @@ impl Filter {
     }
 
     /// As [`Filter::selects`], but a request for a key is about every machine that the key has belonged to.
-    fn finds<S: Rows>(&self, rows: &S, record: &AuditRecord) -> Result<bool, StateError> {
+    fn finds(&self, rows: &dyn Rows, record: &AuditRecord) -> Result<bool, StateError> {
         if self.selects(record) {
             return Ok(true);
         }
@@ -212,7 +213,7 @@ impl Window {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds below.
-    pub fn within<S: Rows>(mut self, rows: &S, filter: &Filter) -> Result<Self, StateError> {
+    pub fn within(mut self, rows: &dyn Rows, filter: &Filter) -> Result<Self, StateError> {
         self.after = self.after.max(lookup::audit_expiry(rows)?.last.sequence);
         let bound = |at: Option<Timestamp>, otherwise: u64| match at {
             Some(at) => last_before(rows, self, at).map(|found| found.unwrap_or(otherwise)),
@@ -222,15 +223,15 @@ impl Window {
     }
 
     /// Whether records were deleted that are still to be read.
-    pub fn is_overtaken<S: Rows>(self, rows: &S) -> Result<bool, StateError> {
+    pub fn is_overtaken(self, rows: &dyn Rows) -> Result<bool, StateError> {
         Ok(!self.is_empty() && self.after < lookup::audit_expiry(rows)?.deleted_to)
     }
 
     /// Reads the next page of at most [`PAGE_RECORDS_MAX`] records and removes it from the window. Returns
     /// those that match, in the order asked for.
-    pub fn next_records<S: Rows>(
+    pub fn next_records(
         &mut self,
-        rows: &S,
+        rows: &dyn Rows,
         filter: &Filter,
         newest_first: bool,
     ) -> Result<Vec<AuditRecord>, StateError> {
@@ -257,11 +258,7 @@ impl Window {
 
 /// The last record of the window with a stamp before `at`, or the beginning of the window. `None` if a record
 /// is missing where the search needs it: then the window must not be cut.
-pub(super) fn last_before<S: Rows>(
-    rows: &S,
-    window: Window,
-    at: Timestamp,
-) -> Result<Option<u64>, StateError> {
+pub(super) fn last_before(rows: &dyn Rows, window: Window, at: Timestamp) -> Result<Option<u64>, StateError> {
     let (mut before, mut end) = (window.after, window.to);
     while before < end {
         let middle = before + (end - before).div_ceil(2);
@@ -284,7 +281,7 @@ mod tests {
     use crate::access::approvals::request::{Listed, UserChange};
     use crate::audit::tests::{chain, events, every_event, record_of, reveal};
     use crate::audit::{AuditEvent, AuditRecord};
-    use crate::state::State as _;
+    use crate::state::StateExt as _;
     use crate::state::memory::Memory;
 
     /// A trail whose stamps never go back, as apply makes them.

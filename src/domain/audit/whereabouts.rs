@@ -15,8 +15,8 @@ use crate::{access, keys};
 
 /// The machines that have or have had the key `id`, which a record places on the machine `named`. One that was renamed or
 /// merged is there with both ids. This reads three rows for a key that has never moved.
-pub(crate) fn machines_of_key<R: Rows>(
-    rows: &R,
+pub(crate) fn machines_of_key(
+    rows: &dyn Rows,
     id: KeyId,
     named: Option<&MachineId>,
 ) -> Result<Vec<MachineId>, StateError> {
@@ -34,7 +34,7 @@ pub(crate) fn machines_of_key<R: Rows>(
 }
 
 /// The keys that have the id `id`, or had it before a correction gave them another.
-fn bearers<R: Rows>(rows: &R, id: KeyId, named: Option<&MachineId>) -> Result<Vec<KeyRecord>, StateError> {
+fn bearers(rows: &dyn Rows, id: KeyId, named: Option<&MachineId>) -> Result<Vec<KeyRecord>, StateError> {
     let mut keys = Vec::from_iter(keys::lookup::key(rows, id)?);
     let mut others = KeySources::read(rows, id)?.rivals;
     // No row is left under the id that a key had while it was disputed.
@@ -54,7 +54,7 @@ fn bearers<R: Rows>(rows: &R, id: KeyId, named: Option<&MachineId>) -> Result<Ve
 }
 
 /// `id`, and the ids of the machines that had it before a rename or a merge.
-fn ids_of_today<R: Rows>(rows: &R, id: &MachineId) -> Result<Vec<MachineId>, StateError> {
+fn ids_of_today(rows: &dyn Rows, id: &MachineId) -> Result<Vec<MachineId>, StateError> {
     let mut ids = vec![id.clone()];
     for machine in find_by_name(rows, id)? {
         if access::lookup::access(rows, &machine)?.is_some_and(|access| access.former_ids.contains(id)) {

@@ -5,7 +5,7 @@ use strongroom_values::ids::{ClusterId, NodeId, Timestamp};
 
 use super::{KeyringRecord, NODES_MAX, NodeRecord, lookup};
 use crate::state::rows::{number_key, row};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most characters that are stored of the reason why a drill failed.
 pub const FAULT_MAX_CHARS: usize = 500;
@@ -58,7 +58,7 @@ pub struct BackupRecord {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn backup_records<S: Rows>(rows: &S) -> Result<Vec<BackupRecord>, StateError> {
+pub fn backup_records(rows: &dyn Rows) -> Result<Vec<BackupRecord>, StateError> {
     let (mut records, departed): (Vec<BackupRecord>, _) =
         (rows.rows(&[], None, NODES_MAX)?, lookup::departed(rows)?);
     records.retain(|record| departed.iter().all(|node| node.id != record.node));

@@ -7,7 +7,7 @@ use strongroom_values::lineage::{Fork, PREDECESSORS_MAX};
 use super::lookup;
 use crate::legacy;
 use crate::state::rows::{ONLY_ROW, row};
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
 
 /// A cluster that was replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,12 +30,12 @@ impl Lineage {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<R: Rows>(rows: &R) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows) -> Result<Self, StateError> {
         Ok(rows.row(ONLY_ROW)?.unwrap_or_default())
     }
 
     /// Notes that the cluster in `state` is replaced. Call it before its members are changed.
-    pub(crate) fn extend<S: State>(state: &mut S, fork: Fork, token: RequestId) -> Result<(), StateError> {
+    pub(crate) fn extend(state: &mut dyn State, fork: Fork, token: RequestId) -> Result<(), StateError> {
         if legacy::NO_LINEAGE.holds(state)? {
             return Ok(());
         }
@@ -69,7 +69,7 @@ impl Lineage {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn may_represent_related_cluster<R: Rows>(rows: &R, node: NodeId) -> Result<bool, StateError> {
+pub fn may_represent_related_cluster(rows: &dyn Rows, node: NodeId) -> Result<bool, StateError> {
     let Some(departed) = lookup::departed(rows)?.into_iter().find(|gone| gone.id == node) else {
         return Ok(true);
     };

@@ -6,7 +6,7 @@ use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 
 use super::ClusterRecord;
 use crate::state::rows::{ONLY_ROW, row};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most offline recipients, counting those that wait for a second officer.
 pub const OFFLINE_RECIPIENTS_MAX: usize = 8;
@@ -46,7 +46,7 @@ impl OfflineRecipients {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<S: Rows>(rows: &S, at: Timestamp) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, at: Timestamp) -> Result<Self, StateError> {
         if let Some(Self(mut all)) = rows.row(ONLY_ROW)? {
             all.retain(|one| one.waits_until().is_none_or(|until| at < until));
             return Ok(Self(all));
@@ -64,7 +64,7 @@ impl OfflineRecipients {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn in_use<S: Rows>(rows: &S) -> Result<Vec<String>, StateError> {
+    pub fn in_use(rows: &dyn Rows) -> Result<Vec<String>, StateError> {
         // Every request has expired at the end of time.
         Ok(Self::read(rows, Timestamp(u64::MAX))?.0.into_iter().map(|one| one.recipient).collect())
     }

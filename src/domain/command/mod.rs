@@ -241,7 +241,7 @@ pub struct Escrow {
 
 impl Escrow {
     /// The key as it is stored if `by` escrows it at the time `at`, in the log entry at `position`.
-    pub(super) fn to_record(
+    pub fn to_record(
         &self,
         state: KeyState,
         by: &Identity,

@@ -7,25 +7,25 @@ use super::exemption::ExemptionTally;
 use super::{CompliancePolicy, CompliancePolicyRecord, Exemption};
 use crate::access::disclosure::tallies::DenialTally;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The exemption of a machine, if one was ever asked for.
-pub fn exemption<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<Exemption>, StateError> {
+pub fn exemption(rows: &dyn Rows, machine: &MachineId) -> Result<Option<Exemption>, StateError> {
     rows.row(&machine.row_key())
 }
 
 /// Recent requests of `person` for exemptions.
-pub fn exemption_requests<S: Rows>(rows: &S, person: &str) -> Result<ExemptionTally, StateError> {
+pub fn exemption_requests(rows: &dyn Rows, person: &str) -> Result<ExemptionTally, StateError> {
     let row = rows.row(&DenialTally::row_key(person))?;
     Ok(row.unwrap_or_else(|| ExemptionTally { person: person.to_owned(), slots: Slots::default() }))
 }
 
 /// The policy of compliance as an officer set it, if one did.
-pub fn compliance_policy_record<S: Rows>(rows: &S) -> Result<Option<CompliancePolicyRecord>, StateError> {
+pub fn compliance_policy_record(rows: &dyn Rows) -> Result<Option<CompliancePolicyRecord>, StateError> {
     rows.row(ONLY_ROW)
 }
 
 /// The policy of compliance in force.
-pub fn compliance_policy<S: Rows>(rows: &S) -> Result<CompliancePolicy, StateError> {
+pub fn compliance_policy(rows: &dyn Rows) -> Result<CompliancePolicy, StateError> {
     Ok(super::latest::CompliancePolicy::in_force(rows)?.released)
 }

@@ -15,9 +15,9 @@ impl latest::CompliancePolicy {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn requirements<R: Rows>(
+    pub fn requirements(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         machine: &MachineId,
         at: Timestamp,
     ) -> Result<(Requirements, Option<String>), StateError> {
@@ -59,8 +59,8 @@ impl latest::CompliancePolicy {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn of<R: Rows>(
-    rows: &R,
+pub fn of(
+    rows: &dyn Rows,
     machine: &MachineId,
     at: Timestamp,
 ) -> Result<(Requirements, Option<String>), StateError> {

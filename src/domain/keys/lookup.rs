@@ -3,31 +3,27 @@
 use strongroom_values::ids::KeyId;
 
 use super::{KeyHistory, KeyOrigin, KeyRecord};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most rows read for one query. If there are more, the result is marked as truncated.
 pub const FIND_ROWS_MAX: usize = 10_000;
 
 /// The key with this id.
-pub fn key<S: Rows>(rows: &S, id: KeyId) -> Result<Option<KeyRecord>, StateError> {
+pub fn key(rows: &dyn Rows, id: KeyId) -> Result<Option<KeyRecord>, StateError> {
     rows.row(&id.row_key())
 }
 
 /// The history of a key.
-pub fn history<S: Rows>(rows: &S, id: KeyId) -> Result<KeyHistory, StateError> {
+pub fn history(rows: &dyn Rows, id: KeyId) -> Result<KeyHistory, StateError> {
     Ok(rows.row(&id.row_key())?.unwrap_or_else(|| KeyHistory::none(id)))
 }
 
 /// What the source of an imported key says about it.
-pub fn origin<S: Rows>(rows: &S, id: KeyId) -> Result<Option<KeyOrigin>, StateError> {
+pub fn origin(rows: &dyn Rows, id: KeyId) -> Result<Option<KeyOrigin>, StateError> {
     rows.row(&id.row_key())
 }
 
 /// The keys after `after` (`None` for all), in the order of ids; at most `limit` of them.
-pub fn keys_after<S: Rows>(
-    rows: &S,
-    after: Option<KeyId>,
-    limit: usize,
-) -> Result<Vec<KeyRecord>, StateError> {
+pub fn keys_after(rows: &dyn Rows, after: Option<KeyId>, limit: usize) -> Result<Vec<KeyRecord>, StateError> {
     rows.rows(&[], after.map(|id| id.row_key()).as_deref(), limit)
 }

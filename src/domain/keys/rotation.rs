@@ -22,7 +22,7 @@ use strongroom_values::order::Order as _;
 use super::lookup::{self, FIND_ROWS_MAX};
 use super::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey, OlderKey};
 use crate::machines::MachineRecord;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most pending keys of one volume and kind. A device that never confirms leaves them behind. Beyond the
 /// limit the oldest is retired. It can still be revealed, and confirmed unless a newer one was.
@@ -42,7 +42,7 @@ impl MachineKeyState {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn of<R: Rows>(rows: &R, key: KeyRecord) -> Result<Self, StateError> {
+    pub fn of(rows: &dyn Rows, key: KeyRecord) -> Result<Self, StateError> {
         let history = match key.state {
             KeyState::Active => KeyHistory::none(key.id),
             _ => lookup::history(rows, key.id)?,
@@ -116,7 +116,7 @@ pub struct RotationStatus {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn status<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<RotationStatus, StateError> {
+pub fn status(rows: &dyn Rows, machine: &MachineRecord) -> Result<RotationStatus, StateError> {
     status_with(rows, machine, &[])
 }
 
@@ -124,8 +124,8 @@ pub fn status<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<RotationStat
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn status_with<R: Rows>(
-    rows: &R,
+pub fn status_with(
+    rows: &dyn Rows,
     machine: &MachineRecord,
     named: &[KeyId],
 ) -> Result<RotationStatus, StateError> {
@@ -142,7 +142,7 @@ pub fn status_with<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails or a key is missing.
-pub fn keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
+pub fn keys_of(rows: &dyn Rows, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = recent_keys_of(rows, &machine.id)?;
     keys.retain(|known| !known.key.state.is_disputed_or_withdrawn());
     Ok(keys)
@@ -152,7 +152,7 @@ pub fn keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<Machine
 ///
 /// # Errors
 /// As [`keys_of`].
-pub fn recent_keys_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<MachineKeyState>, StateError> {
+pub fn recent_keys_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<MachineKeyState>, StateError> {
     let index: Vec<MachineKey> = rows.rows(&MachineKey::prefix(machine), None, KEYS_PER_MACHINE_MAX)?;
     index.iter().map(|row| key_of(rows, row.key_id)).collect()
 }
@@ -161,7 +161,7 @@ pub fn recent_keys_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<Mach
 ///
 /// # Errors
 /// As [`keys_of`].
-pub fn all_keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
+pub fn all_keys_of(rows: &dyn Rows, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = recent_keys_of(rows, &machine.id)?;
     keys.extend(archived_keys_of(rows, &machine.id, FIND_ROWS_MAX)?);
     keys.order_by_key(|known| known.key.id);
@@ -169,8 +169,8 @@ pub fn all_keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<Mac
 }
 
 /// The last `limit` archived keys of `machine`, in any state.
-pub(crate) fn archived_keys_of<R: Rows>(
-    rows: &R,
+pub(crate) fn archived_keys_of(
+    rows: &dyn Rows,
     machine: &MachineId,
     limit: usize,
 ) -> Result<Vec<MachineKeyState>, StateError> {
@@ -179,7 +179,7 @@ pub(crate) fn archived_keys_of<R: Rows>(
 }
 
 /// Whether `key` is archived, and so not among the [recent keys](recent_keys_of) of its machine.
-pub(crate) fn is_archived<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+pub(crate) fn is_archived(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(rows.row::<MachineKey>(&MachineKey::row_key(&key.machine, key.id))?.is_none())
 }
 
@@ -187,8 +187,8 @@ pub(crate) fn is_archived<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, St
 ///
 /// # Errors
 /// As [`keys_of`].
-pub(crate) fn first_keys_of<R: Rows>(
-    rows: &R,
+pub(crate) fn first_keys_of(
+    rows: &dyn Rows,
     machine: &MachineId,
     limit: usize,
 ) -> Result<Vec<KeyRecord>, StateError> {
@@ -202,6 +202,6 @@ pub(crate) fn first_keys_of<R: Rows>(
 ///
 /// # Errors
 /// As [`keys_of`].
-pub fn key_of<R: Rows>(rows: &R, id: KeyId) -> Result<MachineKeyState, StateError> {
+pub fn key_of(rows: &dyn Rows, id: KeyId) -> Result<MachineKeyState, StateError> {
     MachineKeyState::of(rows, rows.required(&id.row_key())?)
 }

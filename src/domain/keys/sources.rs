@@ -7,7 +7,7 @@ use strongroom_values::sealed::Fingerprint;
 
 use crate::legacy;
 use crate::state::rows::{ONLY_ROW, row};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most copies of a secret that a reveal marks at once. A further one is marked when it is next sent.
 pub const COPIES_MAX: usize = 1_024;
@@ -101,7 +101,7 @@ impl SecretRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<R: Rows>(rows: &R, fingerprint: Fingerprint) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, fingerprint: Fingerprint) -> Result<Self, StateError> {
         let none = || Self { fingerprint, keys: Vec::new(), seen_at: None, former_ids: Vec::new() };
         Ok(rows.row(&fingerprint.0)?.unwrap_or_else(none))
     }
@@ -123,7 +123,7 @@ impl KeySources {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<R: Rows>(rows: &R, key_id: KeyId) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, key_id: KeyId) -> Result<Self, StateError> {
         Ok(rows.row(&key_id.row_key())?.unwrap_or_else(|| Self::none(key_id)))
     }
 
@@ -165,7 +165,7 @@ impl KeySources {
     }
 
     /// Adds a claim. One that does not overrule is needless if the key is there to stay.
-    pub(crate) fn claim<R: Rows>(&mut self, rows: &R, claim: KeyClaim) -> Result<(), StateError> {
+    pub(crate) fn claim(&mut self, rows: &dyn Rows, claim: KeyClaim) -> Result<(), StateError> {
         let overrules = claim.overrules;
         // The new claim settles the place, until it is undone too.
         if !overrules && self.is_in_doubt() {

@@ -7,20 +7,20 @@ use super::inventory::InventoryRecord;
 use super::reported::history::CHANGES_MAX;
 use super::reported::{ComplianceChange, ComplianceRecord, LastContact, LastReport};
 use super::{MachineRecord, UserMachine};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The machine with this id.
-pub fn machine<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
+pub fn machine(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
     rows.row(id.as_str().as_bytes())
 }
 
 /// Whether a machine has this id.
-pub(crate) fn is_known<S: Rows>(rows: &S, id: &MachineId) -> Result<bool, StateError> {
+pub(crate) fn is_known(rows: &dyn Rows, id: &MachineId) -> Result<bool, StateError> {
     Ok(rows.shared::<MachineRecord>(id.as_str().as_bytes())?.is_some())
 }
 
 /// The first `limit` domains that users of machines have, in alphabetical order. This reads one row for each.
-pub fn user_domains<S: Rows>(rows: &S, limit: usize) -> Result<Vec<String>, StateError> {
+pub fn user_domains(rows: &dyn Rows, limit: usize) -> Result<Vec<String>, StateError> {
     let (mut domains, mut after) = (Vec::new(), None);
     while domains.len() < limit
         && let Some(UserMachine { user, .. }) = rows.rows_of_all(after.as_deref(), 1)?.pop()
@@ -33,37 +33,34 @@ pub fn user_domains<S: Rows>(rows: &S, limit: usize) -> Result<Vec<String>, Stat
 }
 
 /// The last contact of a machine.
-pub fn last_contact<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<LastContact>, StateError> {
+pub fn last_contact(rows: &dyn Rows, machine: &MachineId) -> Result<Option<LastContact>, StateError> {
     rows.row(machine.as_str().as_bytes())
 }
 
 /// The digest and the times of a machine's last report, without the report itself.
-pub fn last_report<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<LastReport>, StateError> {
+pub fn last_report(rows: &dyn Rows, machine: &MachineId) -> Result<Option<LastReport>, StateError> {
     Ok(last_contact(rows, machine)?.and_then(|contact| contact.said))
 }
 
 /// Whether the last report of a machine has this digest. This reads one small row, and not the report.
-pub fn is_last_report<S: Rows>(rows: &S, machine: &MachineId, digest: &[u8; 32]) -> Result<bool, StateError> {
+pub fn is_last_report(rows: &dyn Rows, machine: &MachineId, digest: &[u8; 32]) -> Result<bool, StateError> {
     Ok(last_report(rows, machine)?.is_some_and(|last| last.digest == *digest))
 }
 
 /// The last compliance report of a machine.
-pub fn compliance<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<ComplianceRecord>, StateError> {
+pub fn compliance(rows: &dyn Rows, machine: &MachineId) -> Result<Option<ComplianceRecord>, StateError> {
     let Some(record) = rows.row::<ComplianceRecord>(&machine.row_key())? else { return Ok(None) };
     Ok(Some(record.with_times_of(last_report(rows, machine)?.as_ref())))
 }
 
 /// The changes of a machine's compliance state, the oldest first.
-pub fn compliance_changes<S: Rows>(
-    rows: &S,
-    machine: &MachineId,
-) -> Result<Vec<ComplianceChange>, StateError> {
+pub fn compliance_changes(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<ComplianceChange>, StateError> {
     changes_until(rows, machine, last_report(rows, machine)?.as_ref())
 }
 
 /// As [`compliance_changes`], for a caller who has read the `last` report.
-pub(crate) fn changes_until<S: Rows>(
-    rows: &S,
+pub(crate) fn changes_until(
+    rows: &dyn Rows,
     machine: &MachineId,
     last: Option<&LastReport>,
 ) -> Result<Vec<ComplianceChange>, StateError> {
@@ -75,6 +72,6 @@ pub(crate) fn changes_until<S: Rows>(
 }
 
 /// What imports say about a machine.
-pub fn inventory<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<InventoryRecord>, StateError> {
+pub fn inventory(rows: &dyn Rows, machine: &MachineId) -> Result<Option<InventoryRecord>, StateError> {
     rows.row(machine.as_str().as_bytes())
 }

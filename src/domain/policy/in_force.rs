@@ -8,7 +8,7 @@ use super::PolicyRecord;
 use super::document::{LAPSE_DAYS_DEFAULT, Policy, UserRules};
 use super::patterns::PatternSet;
 use crate::state::rows::{ONLY_ROW, row};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// A view of the [`PolicyRecord`] row that parses each part of the policy when it is first needed. Clones share the result, so all steps
 /// of an entry get the same parsed policy from the [cache](crate::state::cache).
@@ -34,14 +34,14 @@ pub(crate) struct PreparedUserRules {
 }
 
 /// The policy of reveals in force. Unlike [`lookup::policy`](super::lookup::policy), it is shared and not copied.
-pub(crate) fn in_force<R: Rows>(rows: &R) -> Result<Arc<Policy>, StateError> {
+pub(crate) fn in_force(rows: &dyn Rows) -> Result<Arc<Policy>, StateError> {
     let ParsedPolicy(parts) = rows.row(ONLY_ROW)?.unwrap_or_default();
     get_or_parse(&parts.whole, || parts.json.as_deref().map_or_else(|| Ok(Policy::default()), Policy::stored))
 }
 
 impl PreparedUserRules {
     /// The rules in force. Every change of a computer needs them, so they are parsed without the groups.
-    pub fn in_force<R: Rows>(rows: &R) -> Result<Arc<Self>, StateError> {
+    pub fn in_force(rows: &dyn Rows) -> Result<Arc<Self>, StateError> {
         let ParsedPolicy(parts) = rows.row(ONLY_ROW)?.unwrap_or_default();
         get_or_parse(&parts.users, || {
             let json = parts.json.as_deref().filter(|json| json.contains(r#""users""#));

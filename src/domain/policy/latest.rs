@@ -39,7 +39,7 @@ impl Policy {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn in_force<R: Rows>(rows: &R) -> Result<Self, StateError> {
+    pub fn in_force(rows: &dyn Rows) -> Result<Self, StateError> {
         lookup::policy_record(rows)?
             .map_or_else(|| Ok(Self::default()), |record| Self::stored(&record.policy))
     }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use super::PolicyRecord;
 use super::document::Policy;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The policy of reveals as an officer set it, if one did.
-pub fn policy_record<S: Rows>(rows: &S) -> Result<Option<PolicyRecord>, StateError> {
+pub fn policy_record(rows: &dyn Rows) -> Result<Option<PolicyRecord>, StateError> {
     rows.row(ONLY_ROW)
 }
 
 /// The version of the policy of reveals; 0 for the one that every cluster begins with.
-pub fn policy_version<S: Rows>(rows: &S) -> Result<u64, StateError> {
+pub fn policy_version(rows: &dyn Rows) -> Result<u64, StateError> {
     Ok(policy_record(rows)?.map_or(0, |record| record.version))
 }
 
 /// The policy of reveals in force.
-pub fn policy<S: Rows>(rows: &S) -> Result<Policy, StateError> {
+pub fn policy(rows: &dyn Rows) -> Result<Policy, StateError> {
     super::in_force(rows).map(Arc::unwrap_or_clone)
 }

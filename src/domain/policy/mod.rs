@@ -260,6 +260,7 @@ pub struct PolicyRecord {
 /// It is not cached, so that it does not displace the parsed policy.
 impl Row for PolicyRecord {
     const TABLE: Table = Table::Policy;
+    const IS_CACHED: bool = false;
 
     fn key(&self) -> Vec<u8> {
         ONLY_ROW.to_vec()

@@ -17,7 +17,7 @@ use crate::machines::reported::history::CHANGES_MAX;
 use crate::machines::reported::{ComplianceChange, ComplianceRecord, LastContact};
 use crate::policy::patterns::PatternTargets;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Everything known of one machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl Bundle {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<S: Rows>(rows: &S, machine: MachineRecord) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, machine: MachineRecord) -> Result<Self, StateError> {
         let keys = all_keys_of(rows, &machine)?.into_iter();
         let keys = keys.map(|known| MachineKeyState { key: without_secrets(known.key), ..known });
         let id = &machine.id;

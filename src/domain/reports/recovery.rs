@@ -6,7 +6,6 @@ use strongroom_values::secrets::SecretKind;
 
 use super::query::RecoveryFilter;
 use super::row::{Cell, columns};
-use crate::access::credentials::source::Source;
 use crate::audit::facts::{AnsweredBy, Facts};
 use crate::audit::query::is_named;
 use crate::audit::whereabouts::machines_of_key;
@@ -50,17 +49,8 @@ pub struct AuditedRequest<'a> {
 impl<'a> AuditedRequest<'a> {
     /// The request in `record`, if that is one.
     pub fn in_record(record: &'a AuditRecord) -> Option<Self> {
-        let AuditRecord { sequence, at, by, source, event, .. } = record;
-        Self::in_event(event.released()?, *sequence, *at, by, source)
-    }
-
-    pub(crate) fn in_event(
-        event: &'a AuditEvent,
-        sequence: u64,
-        at: Timestamp,
-        by: &'a Identity,
-        source: &Source,
-    ) -> Option<Self> {
+        let AuditRecord { sequence, at, ref by, ref source, ref event, .. } = *record;
+        let event = event.released()?;
         let (reason, (status, details)) = match event {
             AuditEvent::Reveal { reason, denied, .. } => (reason, outcome(denied.as_ref())),
             AuditEvent::ApprovalAsked { reason, approval, expires_at, .. } => {
@@ -99,7 +89,7 @@ impl<'a> AuditedRequest<'a> {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn passes<R: Rows>(&self, rows: &R, filter: &RecoveryFilter) -> Result<bool, StateError> {
+    pub fn passes(&self, rows: &dyn Rows, filter: &RecoveryFilter) -> Result<bool, StateError> {
         let matches = self.matches(filter);
         match &filter.machine {
             Some(pattern) if !matches && self.matches_on_any_machine(filter) => {

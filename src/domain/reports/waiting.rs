@@ -12,7 +12,7 @@ use crate::audit::AuditEvent;
 use crate::audit::latest::Event;
 use crate::audit::query::{Filter, Window};
 use crate::compliance::Exemption;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most requests that one look reports.
 pub const WAITING_REPORTED_MAX: usize = 100;
@@ -41,7 +41,7 @@ impl WaitingExemptions {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn look<S: Rows>(&mut self, rows: &S) -> Result<Vec<Exemption>, StateError> {
+    pub fn look(&mut self, rows: &dyn Rows) -> Result<Vec<Exemption>, StateError> {
         self.follow(rows)?;
         self.scan(rows)?;
         let (mut waiting, mut decided) = (Vec::new(), Vec::new());
@@ -58,7 +58,7 @@ impl WaitingExemptions {
         Ok(waiting)
     }
 
-    fn follow<S: Rows>(&mut self, rows: &S) -> Result<(), StateError> {
+    fn follow(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         let mut window = Window { after: self.followed_to, to: lookup::heads(rows)?.audit.sequence };
         let is_near = window.to.checked_sub(window.after).is_some_and(|new| new <= FOLLOWED_MAX);
         let mut has_missed = !is_near || window.is_overtaken(rows)?;
@@ -82,7 +82,7 @@ impl WaitingExemptions {
         Ok(())
     }
 
-    fn scan<S: Rows>(&mut self, rows: &S) -> Result<(), StateError> {
+    fn scan(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         for _ in 0..SCANNED_MAX / PAGE_ROWS {
             if self.is_scanned || self.candidates.len() >= CANDIDATES_MAX {
                 break;
@@ -107,7 +107,8 @@ mod tests {
     use crate::access::credentials::source::Source;
     use crate::audit::{AuditRecord, Heads};
     use crate::compliance::ExemptionRequest;
-    use crate::state::State as _;
+
+    use crate::state::StateExt as _;
     use crate::state::memory::Memory;
     use crate::testing::identity;
 

@@ -17,7 +17,7 @@ use crate::cluster::ClusterRecord;
 use crate::state::decision::Decision;
 use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, State, StateError};
 
 /// The total that all old nodes together may hand over to one cluster. It is limited because an old node may be stolen.
 /// Anything more needs the `salvage` command, and therefore the offline identity.
@@ -72,11 +72,7 @@ impl LastErasure {
     /// Records an erasure. All erasures within a day share one due time, so that they cost one snapshot and none
     /// postpones another. Erasures in the hour after the due time share it too, because a later time would interrupt a
     /// log truncation that is still in progress.
-    pub(crate) fn note<S: State>(
-        state: &mut S,
-        position: LogPosition,
-        at: Timestamp,
-    ) -> Result<(), StateError> {
+    pub fn note(state: &mut dyn State, position: LogPosition, at: Timestamp) -> Result<(), StateError> {
         let due = Self::read(state, ONLY_ROW)?.map(|last| last.due);
         let shared = due.filter(|due| at.0 < due.0.saturating_add(HOUR_MS));
         Self { position, due: shared.unwrap_or(Timestamp(at.0.saturating_add(DAY_MS))) }.put(state, ONLY_ROW);
@@ -147,7 +143,7 @@ pub(crate) enum Subject<'a> {
 
 impl HandedOver {
     /// The quota that the current cluster has used.
-    pub(crate) fn current<R: Rows>(rows: &R) -> Result<Self, StateError> {
+    pub fn current(rows: &dyn Rows) -> Result<Self, StateError> {
         let cluster = rows.required::<ClusterRecord>(ONLY_ROW)?.id;
         let stored = Self::read(rows, ONLY_ROW)?.filter(|stored| stored.cluster == cluster);
         Ok(stored.unwrap_or(Self { cluster, used: Quota::default() }))
@@ -196,11 +192,11 @@ impl<'a> Subject<'a> {
     }
 
     /// When the cluster last decided about it.
-    pub(crate) fn decided_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+    pub(crate) fn decided_at(self, rows: &dyn Rows) -> Result<Option<Timestamp>, StateError> {
         Ok(Decision::read(rows, &self.row_key())?.map(|decision| decision.at))
     }
 
-    pub(crate) fn decide<S: State>(self, state: &mut S, at: Timestamp) {
+    pub(crate) fn decide(self, state: &mut dyn State, at: Timestamp) {
         Decision { at }.put(state, &self.row_key());
     }
 

@@ -28,7 +28,7 @@ use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::number_key;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The maximum number of users in one [`MachinePast`], so that it fits into
 /// [`CHANGE_MAX_BYTES`](super::CHANGE_MAX_BYTES).
@@ -132,7 +132,7 @@ impl MachineReader {
     }
 
     /// The moves of keys that `record` shows.
-    pub fn moves<R: Rows>(&mut self, rows: &R, record: &AuditRecord) -> Result<Vec<LostChange>, StateError> {
+    pub fn moves(&mut self, rows: &dyn Rows, record: &AuditRecord) -> Result<Vec<LostChange>, StateError> {
         self.moves.read(rows, record, |machine, name| {
             self.former_ids.get(machine).is_some_and(|ids| ids.keys().any(|id| id.has_host_of(name)))
         })
@@ -155,7 +155,7 @@ impl MachineReader {
     }
 
     /// The changes of one computer.
-    pub fn read<R: Rows>(&self, rows: &R, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
+    pub fn read(&self, rows: &dyn Rows, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
         let (heads, past) = (lookup::heads(rows)?, past_of(rows, access)?);
         // The cluster may have the last audit record, and still lack what imports and devices reported after it.
         let last = rows.row::<AuditRecord>(&number_key(heads.audit.sequence))?;
@@ -219,7 +219,7 @@ impl MachineReader {
     }
 
     /// The keys that the source protects from a purge because of an earlier salvage of its own.
-    fn of_holds<R: Rows>(&self, rows: &R, computer: &Computer) -> Result<Vec<LostChange>, StateError> {
+    fn of_holds(&self, rows: &dyn Rows, computer: &Computer) -> Result<Vec<LostChange>, StateError> {
         let Some((at, record)) = self.last_hold else { return Ok(Vec::new()) };
         let (since, mut changes) =
             (computer.life.retirement().map_or(HELD_INDEFINITELY, |retirement| retirement.since), Vec::new());
@@ -245,11 +245,7 @@ impl MachineReader {
 
     /// The keys of an active computer that was reactivated, renamed or merged. The cluster may have them on a retired
     /// record, or on another computer's.
-    fn of_keys_in_use<R: Rows>(
-        &self,
-        rows: &R,
-        access: &MachineAccess,
-    ) -> Result<Vec<LostChange>, StateError> {
+    fn of_keys_in_use(&self, rows: &dyn Rows, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
         let (machine, is_lasting) = (&access.machine, access.life.is_retired_in_source);
         let last = [machine]
             .into_iter()
@@ -275,9 +271,9 @@ impl MachineReader {
 
     /// The events that may have freed the ID `from`. If another computer has already taken the ID, its users must not
     /// get this computer's keys.
-    fn of_freed_name<R: Rows>(
+    fn of_freed_name(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         (computer, past): (&Computer, &MachinePast),
         from: &MachineId,
     ) -> Result<Vec<LostChange>, StateError> {
@@ -315,9 +311,9 @@ impl MachineReader {
 
     /// The ended assignments of users who were not assigned again. This includes those ended by a retirement, even if
     /// the computer has been reactivated since.
-    fn of_assignments<R: Rows>(
+    fn of_assignments(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         (access, past): (&MachineAccess, &MachinePast),
         origin: impl Fn(Timestamp) -> Option<ChainHead>,
     ) -> Result<Vec<LostChange>, StateError> {
@@ -380,9 +376,9 @@ impl MachineReader {
 
     /// Whether the user of `old` is assigned to the computer again. After a release, the same name means another
     /// person.
-    fn is_reassigned<R: Rows>(
+    fn is_reassigned(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         access: &MachineAccess,
         old: &Assignment,
     ) -> Result<bool, StateError> {
@@ -402,7 +398,7 @@ impl MachineReader {
 }
 
 /// The [`MachinePast`] of the computer, without its users.
-fn past_of<R: Rows>(rows: &R, access: &MachineAccess) -> Result<MachinePast, StateError> {
+fn past_of(rows: &dyn Rows, access: &MachineAccess) -> Result<MachinePast, StateError> {
     let (machine, mut former_ids) = (access.machine.clone(), Vec::new());
     for id in &access.former_ids {
         let still_identifies_it = match resolve(rows, id, "")? {
@@ -433,8 +429,8 @@ fn of_ended_assignment(
 }
 
 /// The change by which the computer gave up the ID `from`.
-fn renamed<R: Rows>(
-    rows: &R,
+fn renamed(
+    rows: &dyn Rows,
     (computer, past): (&Computer, &MachinePast),
     (from, to, is_taken): (&MachineId, &MachineId, bool),
     (at, record): (Timestamp, ChainHead),
@@ -446,15 +442,15 @@ fn renamed<R: Rows>(
     Ok(LostChange { origin: Some(record), at, by: None, change, first_seen: Some(first_seen) })
 }
 
-fn with_usage<R: Rows>(rows: &R, access: MachineAccess) -> Result<Computer, StateError> {
+fn with_usage(rows: &dyn Rows, access: MachineAccess) -> Result<Computer, StateError> {
     let mut computer = Computer::of_level_12(access);
     computer.usage = Usage::read(rows, &computer.machine.row_key())?.unwrap_or(computer.usage);
     Ok(computer)
 }
 
 /// The computer that `id` now resolves to, unless it is the one that `access` belongs to.
-fn other_holder<R: Rows>(
-    rows: &R,
+fn other_holder(
+    rows: &dyn Rows,
     access: &MachineAccess,
     id: &MachineId,
 ) -> Result<Option<MachineAccess>, StateError> {
@@ -462,13 +458,13 @@ fn other_holder<R: Rows>(
     if holder == access.machine { Ok(None) } else { rows.row(&holder.row_key()) }
 }
 
-fn key_ids<R: Rows>(rows: &R, machine: &MachineId, limit: usize) -> Result<Vec<KeyId>, StateError> {
+fn key_ids(rows: &dyn Rows, machine: &MachineId, limit: usize) -> Result<Vec<KeyId>, StateError> {
     let keys: Vec<MachineKey> = rows.rows(&MachineKey::prefix(machine), None, limit)?;
     Ok(keys.iter().map(|row| row.key_id).collect())
 }
 
 /// When the computer that `name` resolves to was first seen.
-pub(super) fn first_seen<R: Rows>(rows: &R, name: &MachineId) -> Result<Option<Timestamp>, StateError> {
+pub(super) fn first_seen(rows: &dyn Rows, name: &MachineId) -> Result<Option<Timestamp>, StateError> {
     Ok(crate::machines::lookup::machine(rows, &resolve(rows, name, "")?.id())?
         .map(|record| record.first_seen))
 }

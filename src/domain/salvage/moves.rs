@@ -32,8 +32,8 @@ pub struct Misfiled {
 
 /// The change that took the key `stored` out of use, if it is still disputed or withdrawn. The cluster may have the key
 /// under `key_id`.
-pub(super) fn out_of_use<R: Rows>(
-    rows: &R,
+pub(super) fn out_of_use(
+    rows: &dyn Rows,
     (stored, key_id): (KeyId, KeyId),
     reason: String,
 ) -> Result<Option<Change>, StateError> {
@@ -54,8 +54,8 @@ pub(super) fn out_of_use<R: Rows>(
 }
 
 /// Inserts a [`Misfiled`] before each move and withdrawal in `changes`, which come from the audit trail.
-pub(super) fn with_misfiled<R: Rows>(
-    rows: &R,
+pub(super) fn with_misfiled(
+    rows: &dyn Rows,
     changes: Vec<LostChange>,
 ) -> Result<Vec<LostChange>, StateError> {
     let mut extended = Vec::with_capacity(changes.len());
@@ -70,7 +70,7 @@ pub(super) fn with_misfiled<R: Rows>(
 }
 
 impl Misfiled {
-    fn of<R: Rows>(rows: &R, change: &Change) -> Result<Option<Self>, StateError> {
+    fn of(rows: &dyn Rows, change: &Change) -> Result<Option<Self>, StateError> {
         let (key_id, from, to) = match change {
             Change::KeyMoved { key_id, from, to, shares_name, .. } => {
                 let has_had_name =
@@ -92,7 +92,7 @@ impl Misfiled {
 }
 
 /// Whether `machine` exists, has no current user, and has at most a few keys, all of them withdrawn.
-fn has_no_keys_or_users<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+fn has_no_keys_or_users(rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
     if machines::lookup::machine(rows, machine)?.is_none()
         || access::lookup::access(rows, machine)?.is_some_and(|access| access.current().next().is_some())
     {
@@ -115,9 +115,9 @@ impl MoveReader {
 
     /// The moves that `record` shows. `was_called` says whether a computer had a given former ID at this point of the
     /// trail.
-    pub fn read<R: Rows>(
+    pub fn read(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         record: &AuditRecord,
         was_called: impl Fn(&MachineId, &MachineId) -> bool,
     ) -> Result<Vec<LostChange>, StateError> {
@@ -162,7 +162,7 @@ impl MoveReader {
 }
 
 /// Whether the key `displaced` lost its ID `old` to the same secret on another computer. That also counts as a move.
-fn has_copy_elsewhere<R: Rows>(rows: &R, displaced: KeyId, old: KeyId) -> Result<bool, StateError> {
+fn has_copy_elsewhere(rows: &dyn Rows, displaced: KeyId, old: KeyId) -> Result<bool, StateError> {
     let Some(copy) = lookup::key(rows, old)? else { return Ok(false) };
     Ok(match lookup::key(rows, displaced)? {
         Some(key) => key.fingerprint == copy.fingerprint && key.machine != copy.machine,

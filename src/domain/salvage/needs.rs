@@ -31,7 +31,7 @@ impl AddedRow for AwaitedPast {
 }
 
 impl AwaitedPast {
-    pub(crate) fn of<R: Rows>(rows: &R, secret: Fingerprint) -> Result<Option<KeyPast>, StateError> {
+    pub(crate) fn of(rows: &dyn Rows, secret: Fingerprint) -> Result<Option<KeyPast>, StateError> {
         Ok(Self::read(rows, &secret.0)?.map(|row| row.past))
     }
 }
@@ -47,8 +47,8 @@ impl LostChange {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn needs_of<'k, R: Rows>(
-    rows: &R,
+pub fn needs_of<'k>(
+    rows: &dyn Rows,
     keys: impl IntoIterator<Item = &'k KeyRecord>,
 ) -> Result<Vec<LostChange>, StateError> {
     let (policy, now) = (policy::lookup::policy(rows)?, audit::lookup::heads(rows)?.last_stamp);
@@ -75,7 +75,7 @@ pub fn needs_of<'k, R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn need_of_logged<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Option<LostChange>, StateError> {
+pub fn need_of_logged(rows: &dyn Rows, key: &KeyRecord) -> Result<Option<LostChange>, StateError> {
     let (policy, mut past) = (policy::lookup::policy(rows)?, KeyPast::default());
     if machines::lookup::machine(rows, &key.machine)?.is_none() {
         let of_people = policy.approval_patterns().filter(|pattern| is_of_people(pattern));

@@ -32,7 +32,7 @@ use crate::audit::latest::AddedEvent;
 use crate::audit::{AuditEvent, AuditRecord, lookup};
 use crate::cluster::recipients::OfflineRecipients;
 use crate::state::growth::Grown;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 use crate::{cluster, compliance, keys, policy};
 
 /// The number of rows that are read at once.
@@ -69,7 +69,7 @@ impl ChangeReader {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn next<R: Rows>(&mut self, rows: &R) -> Result<Option<Vec<LostChange>>, StateError> {
+    pub fn next(&mut self, rows: &dyn Rows) -> Result<Option<Vec<LostChange>>, StateError> {
         let mut changes = Vec::new();
         match &self.cursor {
             Cursor::Start => {
@@ -119,7 +119,7 @@ impl ChangeReader {
     }
 
     /// Iterates over all changes in `rows`, page by page. The iterator stops after an error.
-    pub fn all<R: Rows>(rows: &R) -> impl Iterator<Item = Result<Vec<LostChange>, StateError>> {
+    pub fn all(rows: &dyn Rows) -> impl Iterator<Item = Result<Vec<LostChange>, StateError>> {
         let mut reader = Some(Self::START);
         std::iter::from_fn(move || {
             let page = reader.as_mut()?.next(rows).transpose()?;
@@ -138,8 +138,8 @@ impl ChangeReader {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn of_unapplied<R: Rows>(
-    rows: &R,
+pub fn of_unapplied(
+    rows: &dyn Rows,
     (mut after, since): (u64, Timestamp),
     machines: &[MachineAccess],
     sign_outs: Vec<SessionGeneration>,
@@ -192,8 +192,8 @@ pub fn of_unapplied<R: Rows>(
 
 /// Finds assignments of the leavers in `changes` that ended before their names were released, and may have been
 /// reinstated since. No index covers ended assignments, so this scans all computers.
-fn earlier_ends_of_leavers<R: Rows>(
-    rows: &R,
+fn earlier_ends_of_leavers(
+    rows: &dyn Rows,
     changes: &[LostChange],
     mut reader: ChangeReader,
 ) -> Result<Vec<LostChange>, StateError> {
@@ -216,7 +216,7 @@ fn earlier_ends_of_leavers<R: Rows>(
     Ok(ends)
 }
 
-fn of_sign_outs<R: Rows>(rows: &R, page: Vec<SessionGeneration>) -> Result<Vec<LostChange>, StateError> {
+fn of_sign_outs(rows: &dyn Rows, page: Vec<SessionGeneration>) -> Result<Vec<LostChange>, StateError> {
     let Some(cluster) = cluster::lookup::cluster(rows)?.map(|cluster| cluster.id) else {
         return Ok(Vec::new());
     };
@@ -230,7 +230,7 @@ fn of_sign_outs<R: Rows>(rows: &R, page: Vec<SessionGeneration>) -> Result<Vec<L
 }
 
 /// The parts of all revocation lists. Delta lists come last, because they need their base lists.
-fn of_revocation_lists<R: Rows>(rows: &R) -> Result<Vec<LostChange>, StateError> {
+fn of_revocation_lists(rows: &dyn Rows) -> Result<Vec<LostChange>, StateError> {
     let (mut lists, mut changes) = (ListRecord::stored(rows)?, Vec::new());
     lists.order_by_key(|list| list.name.contains(&format!("({DELTA_MARK}")));
     for heading in lists {
@@ -249,8 +249,8 @@ fn of_revocation_lists<R: Rows>(rows: &R) -> Result<Vec<LostChange>, StateError>
     Ok(changes)
 }
 
-fn of_records<R: Rows>(
-    rows: &R,
+fn of_records(
+    rows: &dyn Rows,
     records: Vec<AuditRecord>,
     reader: &mut MachineReader,
 ) -> Result<Vec<LostChange>, StateError> {
@@ -320,7 +320,7 @@ fn of_records<R: Rows>(
 }
 
 /// The change that marks the holder of `name` as disabled, if they are still marked in the source.
-fn of_disabled_account<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Change>, StateError> {
+fn of_disabled_account(rows: &dyn Rows, name: &UserName) -> Result<Option<Change>, StateError> {
     let Some(person) = Person::named(rows, name)? else { return Ok(None) };
     let Some(mut mark) = Disabled::of(rows, &person)? else { return Ok(None) };
     let names = person.names.iter().map(|entry| &entry.name);
@@ -332,8 +332,8 @@ fn of_disabled_account<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Chan
     Ok(Some(Change::AccountDisabled { name: name.clone(), mark, other_names }))
 }
 
-fn of_release<R: Rows>(
-    rows: &R,
+fn of_release(
+    rows: &dyn Rows,
     record: &AuditRecord,
     (name, names): (&UserName, &[UserName]),
     mut is_leaver: bool,
@@ -357,8 +357,8 @@ fn of_release<R: Rows>(
     Ok(is_done.then(|| LostChange { origin: Some(record.head()), at, by, change, first_seen: None }))
 }
 
-fn of_event<R: Rows>(
-    rows: &R,
+fn of_event(
+    rows: &dyn Rows,
     profiles: &[ProfileRecord],
     event: &AuditEvent,
     at: Timestamp,
@@ -437,7 +437,7 @@ fn of_event<R: Rows>(
     })
 }
 
-fn of_device<R: Rows>(rows: &R, device: DeviceRecord) -> Result<Change, StateError> {
+fn of_device(rows: &dyn Rows, device: DeviceRecord) -> Result<Change, StateError> {
     Ok(Change::Device { key: device.enrolled_with(rows)?.map(Box::new), device })
 }
 

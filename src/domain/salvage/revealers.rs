@@ -9,7 +9,7 @@ use strongroom_values::ids::Role;
 use crate::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::cluster::recipients::OfflineRecipients;
 use crate::policy::{Operation, allows};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The maximum number of people in the text output. The JSON output lists all.
 const SHOWN_MAX: usize = 50;
@@ -44,7 +44,7 @@ impl Revealers {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<R: Rows>(rows: &R) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows) -> Result<Self, StateError> {
         let (mut people, mut end_users) = (Vec::new(), 0);
         for ProfileRecord { name, roles, groups, .. } in rows.rows(&[], None, PROFILES_MAX)? {
             if roles.iter().all(|role| matches!(role, Role::Auditor | Role::SelfService)) {

@@ -8,10 +8,12 @@ use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
-use super::{Row, Rows, State, StateError};
+use super::typed::{read, read_range};
+use super::{Encode, Row, Rows, State, StateError, Table, Visibility};
 
 /// Most rows and ranges that are kept. The cache then starts again, so a command that scans a table does not hold all of it.
 const ENTRIES_MAX: usize = 16_384;
@@ -20,36 +22,27 @@ const RANGE_ROWS_MAX: usize = 16;
 /// Enough entries for a command about one computer.
 const USUAL_ENTRIES: usize = 28;
 
-/// A decoded row of any type.
+/// A decoded row or range of any type.
 type Kept = Arc<dyn Any + Send + Sync>;
 /// A key or a prefix within a table, and the number of that table.
 type Key = SmallVec<u8, 40>;
-
-/// How a type of row gets into the cache and out again. [`Row`] cannot demand `Clone` for that, because it is released.
-pub struct Caching<R> {
-    keep: fn(&R) -> Kept,
-    recall: fn(&Kept) -> Option<R>,
-}
-
-impl<R: Clone + Send + Sync + 'static> Caching<R> {
-    /// The value for [`Row::CACHING`].
-    pub const BY_CLONE: Option<Self> =
-        Some(Self { keep: |row| Arc::new(row.clone()), recall: |kept| kept.downcast_ref().cloned() });
-}
 
 /// Rows or a state that reads and decodes each row at most once.
 pub struct Cached<S> {
     /// A reference to the rows or the state.
     inner: S,
-    entries: RefCell<Entries>,
+    cache: Cache,
 }
+
+/// The decoded rows of a [`Cached`], including those that a scope hides.
+pub struct Cache(RefCell<Entries>);
 
 /// Nothing iterates over these maps, so their order cannot make replicas differ.
 struct Entries {
     /// `None` if the row is known to be absent.
     rows: HashMap<Key, Option<Kept>>,
-    /// All rows that have a prefix, and the count in `writes` of their table when they were read.
-    ranges: HashMap<Key, (u32, Vec<Kept>)>,
+    /// A vector of all rows that have a prefix, and the count in `writes` of their table when they were read.
+    ranges: HashMap<Key, (u32, Kept)>,
     /// How often each table was written. A write outdates all ranges of its table.
     writes: [u32; 256],
 }
@@ -59,15 +52,52 @@ impl<S> Cached<S> {
     pub fn new(inner: S) -> Self {
         let entries =
             Entries { rows: HashMap::with_capacity(USUAL_ENTRIES), ranges: HashMap::new(), writes: [0; 256] };
-        Self { inner, entries: entries.into() }
+        Self { inner, cache: Cache(entries.into()) }
+    }
+}
+
+impl Cache {
+    pub(super) fn row<R: Row>(&self, rows: &dyn Rows, key: &[u8]) -> Result<Option<Arc<R>>, StateError> {
+        match self.0.borrow().row(R::TABLE as u8, key) {
+            Some(None) => return Ok(None),
+            // One table may be read as two types, so the kept row may be of another.
+            Some(Some(kept)) if let Ok(row) = kept.clone().downcast() => return Ok(Some(row)),
+            Some(Some(_)) | None => {}
+        }
+        let row = read::<R>(rows, key)?.map(Arc::new);
+        self.0.borrow_mut().keep_row(R::TABLE as u8, key, row.clone().map(|row| row as Kept));
+        Ok(row)
     }
 
-    /// Notes that the row under `key` is now `row`. A row that nobody has read, such as a new audit record, is not kept.
-    fn replace<R: Row>(&mut self, key: &[u8], row: Option<&R>) {
-        if let Some(entry) = self.entries.get_mut().written(R::TABLE as u8, key, R::CACHING.is_some())
-            && let Some(Caching { keep, .. }) = R::CACHING
+    pub(super) fn range<R: Row>(
+        &self,
+        rows: &dyn Rows,
+        prefix: &[u8],
+        limit: usize,
+    ) -> Result<Vec<R>, StateError> {
+        if let Some(known) = self.0.borrow().range(R::TABLE as u8, prefix)
+            && let Some(known) = known.downcast_ref::<Vec<R>>()
         {
-            *entry = row.map(keep);
+            return Ok(known[..limit.min(known.len())].to_vec());
+        }
+        let found = read_range(rows, prefix, None, limit)?;
+        // A range that has reached its limit may have more rows.
+        if found.len() < limit.min(RANGE_ROWS_MAX) {
+            self.0.borrow_mut().keep_range(R::TABLE as u8, prefix, Arc::new(found.clone()));
+        }
+        Ok(found)
+    }
+
+    /// Notes a write. A row that nobody has read, such as a new audit record, is not kept.
+    pub(super) fn written<R: Row>(&self, key: &[u8], row: &R) {
+        if let Some(entry) = self.0.borrow_mut().written(R::TABLE as u8, key, R::IS_CACHED) {
+            *entry = Some(Arc::new(row.clone()));
+        }
+    }
+
+    pub(super) fn removed(&self, table: Table, key: &[u8]) {
+        if let Some(entry) = self.0.borrow_mut().written(table as u8, key, true) {
+            *entry = None;
         }
     }
 }
@@ -77,7 +107,7 @@ impl Entries {
         self.rows.get(&key_of(table, key))
     }
 
-    fn range(&self, table: u8, prefix: &[u8]) -> Option<&[Kept]> {
+    fn range(&self, table: u8, prefix: &[u8]) -> Option<&Kept> {
         let (writes, rows) = self.ranges.get(&key_of(table, prefix))?;
         (*writes == self.writes[usize::from(table)]).then_some(rows)
     }
@@ -87,7 +117,7 @@ impl Entries {
         self.rows.insert(key_of(table, key), row);
     }
 
-    fn keep_range(&mut self, table: u8, prefix: &[u8], rows: Vec<Kept>) {
+    fn keep_range(&mut self, table: u8, prefix: &[u8], rows: Kept) {
         self.make_room();
         self.ranges.insert(key_of(table, prefix), (self.writes[usize::from(table)], rows));
     }
@@ -117,66 +147,37 @@ fn key_of(table: u8, key: &[u8]) -> Key {
 }
 
 impl<S: Deref<Target: Rows>> Rows for Cached<S> {
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        let Some(Caching { keep, recall }) = R::CACHING else { return self.inner.row(key) };
-        // One table may be read as two types, so the kept row may be of another.
-        match self.entries.borrow().row(R::TABLE as u8, key).map(|entry| entry.as_ref().map(recall)) {
-            Some(None) => return Ok(None),
-            Some(Some(Some(row))) => return Ok(Some(row)),
-            Some(Some(None)) | None => {}
-        }
-        let row = self.inner.row(key)?;
-        self.entries.borrow_mut().keep_row(R::TABLE as u8, key, row.as_ref().map(keep));
-        Ok(row)
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        self.inner.value(table, key)
     }
 
-    fn shared<R: Row + Send + Sync + 'static>(&self, key: &[u8]) -> Result<Option<Arc<R>>, StateError> {
-        match self.entries.borrow().row(R::TABLE as u8, key).map(|entry| entry.clone().map(Kept::downcast)) {
-            Some(None) => return Ok(None),
-            Some(Some(Ok(row))) => return Ok(Some(row)),
-            Some(Some(Err(_))) | None => {}
-        }
-        let row = self.inner.shared::<R>(key)?;
-        self.entries.borrow_mut().keep_row(R::TABLE as u8, key, row.clone().map(|row| row as Kept));
-        Ok(row)
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        self.inner.values(table, prefix, after, limit)
     }
 
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        let Some(Caching { keep, recall }) = R::CACHING.filter(|_| after.is_none()) else {
-            return self.inner.rows(prefix, after, limit);
-        };
-        if let Some(known) = self.entries.borrow().range(R::TABLE as u8, prefix)
-            && let Some(rows) = known.iter().take(limit).map(recall).collect()
-        {
-            return Ok(rows);
-        }
-        let rows = self.inner.rows(prefix, None, limit)?;
-        // A range that has reached its limit may have more rows.
-        if rows.len() < limit.min(RANGE_ROWS_MAX) {
-            self.entries.borrow_mut().keep_range(R::TABLE as u8, prefix, rows.iter().map(keep).collect());
-        }
-        Ok(rows)
+    fn cache(&self) -> Option<&Cache> {
+        Some(&self.cache)
     }
 
-    fn rows_of_all<R: Row>(&self, after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        self.inner.rows_of_all(after, limit)
+    fn scope(&self) -> Option<&dyn Visibility> {
+        self.inner.scope()
     }
 }
 
 impl<S: DerefMut<Target: State>> State for Cached<S> {
-    fn put<R: Row>(&mut self, row: &R) {
-        self.replace(&row.key(), Some(row));
-        self.inner.put(row);
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool) {
+        debug_assert!(self.inner.cache().is_none(), "the inner cache would miss this write");
+        self.inner.write(table, key, row, is_new);
     }
 
-    fn put_new<R: Row>(&mut self, row: &R) {
-        self.replace(&row.key(), Some(row));
-        self.inner.put_new(row);
-    }
-
-    fn delete<R: Row>(&mut self, key: &[u8]) {
-        self.replace::<R>(key, None);
-        self.inner.delete::<R>(key);
+    fn remove(&mut self, table: Table, key: &[u8]) {
+        self.inner.remove(table, key);
     }
 }
 
@@ -188,6 +189,7 @@ mod tests {
     use crate::machines::{MachineRecord, UserMachine};
     use crate::policy::{self, PolicyRecord};
     use crate::state::memory::{Memory, rows_read};
+    use crate::state::{RowsExt as _, StateExt as _};
     use crate::testing::identity;
 
     fn machine(name: &str, at: u64) -> MachineRecord {

@@ -27,7 +27,7 @@ impl Decision {
     }
 
     /// Stores the time `at` under `key` if it is later than the stored one, and returns whether it was.
-    pub(crate) fn advance<S: State>(state: &mut S, key: &[u8], at: Timestamp) -> Result<bool, StateError> {
+    pub(crate) fn advance(state: &mut dyn State, key: &[u8], at: Timestamp) -> Result<bool, StateError> {
         let is_later = Self::read(state, key)?.is_none_or(|own| own.at < at);
         if is_later {
             Self { at }.put(state, key);

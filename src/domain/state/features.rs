@@ -13,6 +13,7 @@ use strongroom_values::ids::Timestamp;
 use super::growth::AddedRow;
 use super::rows::{ONLY_ROW, row};
 use super::{Rows, StateError, Table};
+use crate::state::RowsExt as _;
 
 /// A feature level. Counts the releases that brought new commands, from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -98,7 +99,7 @@ impl AddedRow for LevelFields {
 }
 
 /// The feature level up to which commands are allowed.
-pub fn feature_level<S: Rows>(rows: &S) -> Result<FeatureLevel, StateError> {
+pub fn feature_level(rows: &dyn Rows) -> Result<FeatureLevel, StateError> {
     let record: Option<FeatureLevelRecord> = rows.row(ONLY_ROW)?;
     Ok(record.map_or(FeatureLevel::FIRST, |record| record.level))
 }

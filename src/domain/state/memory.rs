@@ -1,19 +1,33 @@
 //! A [`State`] in an ordered map, for tests. Not for nodes: it is lost when the process ends.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::ops::Bound;
 
-use serde_json::Value;
+use bytes::Bytes;
 
-use super::{Row, Rows, State, StateError, Table};
+use super::{Encode, Row, Rows, RowsExt as _, State, StateError, Table};
 
-/// The whole state in memory. Rows are stored as JSON: two states are equal exactly if all rows are, and a
-/// [`dump`](Memory::dump) is readable.
+/// The whole state in memory, with the bytes that a node would store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Memory {
-    rows: BTreeMap<(Table, Vec<u8>), Vec<u8>>,
+    /// No table is empty.
+    tables: BTreeMap<Table, BTreeMap<Vec<u8>, Stored>>,
 }
+
+#[derive(Debug, Clone)]
+struct Stored {
+    value: Bytes,
+    #[cfg(test)]
+    json_reader: fn(&[u8]) -> serde_json::Value,
+}
+
+impl PartialEq for Stored {
+    fn eq(&self, other: &Self) -> bool {
+        self.value == other.value
+    }
+}
+
+impl Eq for Stored {}
 
 impl Memory {
     /// A state without rows.
@@ -23,14 +37,12 @@ impl Memory {
 
     /// The number of rows in `table`.
     pub fn count(&self, table: Table) -> usize {
-        self.counts().get(&table).copied().unwrap_or(0)
+        self.tables.get(&table).map_or(0, BTreeMap::len)
     }
 
     /// The number of rows in each table that has any.
     pub fn counts(&self) -> BTreeMap<Table, usize> {
-        let mut counts = BTreeMap::new();
-        self.rows.keys().for_each(|(table, _)| *counts.entry(*table).or_default() += 1);
-        counts
+        self.tables.iter().map(|(table, rows)| (*table, rows.len())).collect()
     }
 
     /// Every row of one type, in the order of keys.
@@ -41,84 +53,99 @@ impl Memory {
         self.rows(&[], None, usize::MAX)
     }
 
+    /// The table, key and value of every row, in that order.
+    pub fn encoded(&self) -> impl Iterator<Item = (Table, &[u8], &Bytes)> {
+        let tables = self.tables.iter();
+        tables.flat_map(|(table, rows)| rows.iter().map(|(key, row)| (*table, key.as_slice(), &row.value)))
+    }
+
+    fn get(&self, table: Table, key: &[u8]) -> Option<&Bytes> {
+        Some(&self.tables.get(&table)?.get(key)?.value)
+    }
+
     /// The table and the key of each row that is not the same in `other`. Some come twice.
-    #[cfg(test)]
-    pub(crate) fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a (Table, Vec<u8>)> {
+    pub fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (Table, &'a [u8])> {
         let only_in = |one: &'a Self, other: &'a Self| {
-            one.rows.iter().filter(|(key, row)| other.rows.get(key) != Some(row))
+            one.encoded().filter(|(table, key, value)| other.get(*table, key) != Some(value))
         };
-        only_in(self, other).chain(only_in(other, self)).map(|(key, _)| key)
+        only_in(self, other).chain(only_in(other, self)).map(|(table, key, _)| (table, key))
     }
 
     /// Every row as a line of text, in the order of tables and keys. Equal states give the same text.
-    pub fn dump(&self) -> String {
+    #[cfg(test)]
+    pub(crate) fn dump(&self) -> String {
         let mut text = String::new();
-        for ((table, key), row) in &self.rows {
-            let row = match serde_json::from_slice(row) {
-                Ok(row) => readable(row).to_string(),
-                Err(error) => format!("does not decode: {error}"),
-            };
-            // Writing to a string does not fail.
-            let _ = writeln!(text, "{table:?}({}) {row}", readable_key(key));
+        for (table, rows) in &self.tables {
+            for (key, row) in rows {
+                let row = readable((row.json_reader)(&row.value));
+                text += &format!("{table:?}({}) {row}\n", readable_key(key));
+            }
         }
         text
     }
 }
 
 impl Rows for Memory {
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        self.rows.get(&(R::TABLE, key.to_vec())).map(|row| decode(row)).transpose()
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        let value = self.get(table, key).cloned();
+        ROWS_READ.set(ROWS_READ.get() + u64::from(value.is_some()));
+        Ok(value)
     }
 
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        let Some(rows) = self.tables.get(&table) else { return Ok(Vec::new()) };
         let from = match after {
-            Some(after) if after >= prefix => Bound::Excluded((R::TABLE, after.to_vec())),
-            _ => Bound::Included((R::TABLE, prefix.to_vec())),
+            Some(after) if after >= prefix => Bound::Excluded(after),
+            _ => Bound::Included(prefix),
         };
-        self.rows
-            .range((from, Bound::Unbounded))
-            .take_while(|((table, key), _)| *table == R::TABLE && key.starts_with(prefix))
-            .take(limit)
-            .map(|(_, row)| decode(row))
-            .collect()
+        let found =
+            rows.range::<[u8], _>((from, Bound::Unbounded)).take_while(|(key, _)| key.starts_with(prefix));
+        let values = Vec::from_iter(found.take(limit).map(|(_, row)| row.value.clone()));
+        ROWS_READ.set(ROWS_READ.get() + values.len() as u64);
+        Ok(values)
     }
 }
 
 impl State for Memory {
-    fn put<R: Row>(&mut self, row: &R) {
-        let bytes =
-            serde_json::to_vec(row).expect("rows have no maps with keys that are not text, and no I/O");
-        self.rows.insert((R::TABLE, row.key()), bytes);
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool) {
+        let mut value = Vec::new();
+        row.encode_into(&mut value);
+        let stored = Stored {
+            value: value.into(),
+            #[cfg(test)]
+            json_reader: row.json_reader(),
+        };
+        let before = self.tables.entry(table).or_default().insert(key.to_vec(), stored);
+        assert!(!is_new || before.is_none(), "a row of table {table:?} that was to be new is there");
     }
 
-    fn put_new<R: Row>(&mut self, row: &R) {
-        debug_assert!(!self.rows.contains_key(&(R::TABLE, row.key())), "a row that was to be new is there");
-        self.put(row);
-    }
-
-    fn delete<R: Row>(&mut self, key: &[u8]) {
-        self.rows.remove(&(R::TABLE, key.to_vec()));
+    fn remove(&mut self, table: Table, key: &[u8]) {
+        if let Some(rows) = self.tables.get_mut(&table)
+            && rows.remove(key).is_some()
+            && rows.is_empty()
+        {
+            self.tables.remove(&table);
+        }
     }
 }
 
-#[cfg(test)]
 thread_local!(static ROWS_READ: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
 
 /// How many rows `work` reads.
-#[cfg(test)]
-pub(crate) fn rows_read(work: impl FnOnce()) -> u64 {
+pub fn rows_read(work: impl FnOnce()) -> u64 {
     let before = ROWS_READ.get();
     work();
     ROWS_READ.get() - before
 }
 
-fn decode<R: Row>(row: &[u8]) -> Result<R, StateError> {
-    #[cfg(test)]
-    ROWS_READ.set(ROWS_READ.get() + 1);
-    serde_json::from_slice(row).map_err(|error| StateError(error.into()))
-}
-
 /// Names as text, everything else as hexadecimal.
+#[cfg(test)]
 fn readable_key(key: &[u8]) -> String {
     let readable = |part: &[u8]| match std::str::from_utf8(part) {
         Ok(text) if text.chars().all(|c| !c.is_control()) => text.to_owned(),
@@ -132,7 +159,10 @@ fn readable_key(key: &[u8]) -> String {
 }
 
 /// Byte strings as hexadecimal. JSON has them only as lists of numbers.
-fn readable(value: Value) -> Value {
+#[cfg(test)]
+fn readable(value: serde_json::Value) -> serde_json::Value {
+    use serde_json::Value;
+
     match value {
         Value::Array(values) => {
             let byte = |value: &Value| value.as_u64().and_then(|number| u8::try_from(number).ok());
@@ -152,6 +182,7 @@ fn readable(value: Value) -> Value {
 mod tests {
     use super::*;
     use crate::machines::UserMachine;
+    use crate::state::StateExt as _;
 
     fn row(user: &str, machine: &str) -> UserMachine {
         UserMachine { user: user.parse().unwrap(), machine: machine.parse().unwrap() }

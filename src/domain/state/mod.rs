@@ -1,37 +1,45 @@
 //! The replicated state as apply and lookups see it: typed rows in tables of ordered keys.
 //!
-//! The store implements [`Rows`] and [`State`]. Each topic declares its own types of [`Row`]; only the numbers of the
-//! [tables](Table) are listed here.
+//! The store implements [`Rows`] and [`State`], which deal in bytes. The rules take them as trait objects, so they are compiled
+//! once, and read and write typed rows through [`RowsExt`] and [`StateExt`]. Each topic declares its own types of [`Row`]; only
+//! the numbers of the [tables](Table) are listed here.
 //!
 //! | module | contents |
 //! |---|---|
 //! | [`rows`] | the macro that declares a row, and helpers for row keys |
+//! | [`encoding`] | how a value becomes bytes |
+//! | `typed` | reading and writing rows of a type |
 //! | [`features`] | the feature level: which commands every member can apply |
 //! | `cache` | decoded rows, for the length of one log entry or request |
 //! | `decision` | when the cluster last decided about a subject |
 //! | `growth` | how a stored type gains fields and variants |
-//! | [`memory`] | a state in memory, for tests |
+//! | `memory` | a state in memory, for tests |
 
 pub mod cache;
 pub(crate) mod decision;
+pub mod encoding;
 pub mod features;
 pub mod growth;
+#[cfg(any(test, feature = "testing"))]
 pub mod memory;
 pub(crate) mod message_pack;
 pub mod rows;
+mod typed;
 
-use std::sync::Arc;
-
+use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use strongroom_values::ids::MachineId;
 
+use self::cache::Cache;
+pub use self::typed::{Encode, RowsExt, StateExt, decode_row};
+
 /// A type of row.
-pub trait Row: Serialize + DeserializeOwned {
+pub trait Row: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
     /// Its table.
     const TABLE: Table;
-    /// How the [cache](cache::Cached) keeps it; `None` if it is read again each time.
-    const CACHING: Option<cache::Caching<Self>> = None;
+    /// Whether a [cache](cache::Cached) keeps a copy of each row that is read.
+    const IS_CACHED: bool = true;
     /// Its key within the table.
     fn key(&self) -> Vec<u8>;
     /// The machine that it belongs to. A [scope](crate::access::credentials::scope) without that machine hides it.
@@ -40,57 +48,55 @@ pub trait Row: Serialize + DeserializeOwned {
     }
 }
 
-/// Read access to the state at one applied index.
+/// Read access to the state at one applied index. Only [`RowsExt`] calls these methods: it is what applies the scope.
+///
+/// An implementation that wraps other rows must pass on their [`cache`](Rows::cache) and their [`scope`](Rows::scope).
 pub trait Rows {
-    /// The row under `key`, if there is one.
+    /// The encoded row under `key`, if there is one.
     ///
     /// # Errors
-    /// [`StateError`] if the storage fails or the row does not decode.
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError>;
+    /// [`StateError`] if the storage fails.
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError>;
 
-    /// As [`Rows::row`], for a caller that only looks at the row. A [cache](cache::Cached) then need not copy it.
-    fn shared<R: Row + Send + Sync + 'static>(&self, key: &[u8]) -> Result<Option<Arc<R>>, StateError> {
-        Ok(self.row(key)?.map(Arc::new))
+    /// At most `limit` encoded rows whose keys begin with `prefix` and come after `after`, in the order of keys.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError>;
+
+    /// Where decoded rows are kept, if they are.
+    fn cache(&self) -> Option<&Cache> {
+        None
     }
 
-    /// The row under `key`, which must be there because another row refers to it.
-    ///
-    /// # Errors
-    /// As [`Rows::row`], and if the row is missing.
-    fn required<R: Row>(&self, key: &[u8]) -> Result<R, StateError> {
-        self.row(key)?.ok_or_else(|| {
-            let key = data_encoding::HEXLOWER.encode(key);
-            StateError(format!("table {:?} has no row {key}, which another row refers to", R::TABLE).into())
-        })
-    }
-
-    /// At most `limit` rows whose keys begin with `prefix` and come after `after`, in the order of keys.
-    ///
-    /// # Errors
-    /// As [`Rows::row`].
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError>;
-
-    /// As [`Rows::rows`], with the rows that a [scope](crate::access::credentials::scope) hides. They must not reach an answer.
-    ///
-    /// # Errors
-    /// As [`Rows::row`].
-    fn rows_of_all<R: Row>(&self, after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        self.rows(&[], after, limit)
+    /// What limits the reader to some computers, if anything does.
+    fn scope(&self) -> Option<&dyn Visibility> {
+        None
     }
 }
 
-/// The state while one entry is applied. Reads see the writes before them, and all writes take effect
-/// together.
+/// Decides whose rows a reader sees.
+pub trait Visibility {
+    /// Whether the rows of `machine` are visible.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    fn shows(&self, machine: &MachineId) -> Result<bool, StateError>;
+}
+
+/// The state while one entry is applied. Reads see the writes before them, and all writes take effect together. Only
+/// [`StateExt`] calls these methods: it is what keeps the cache current.
 pub trait State: Rows {
-    /// Writes a row, replacing the one with its key.
-    fn put<R: Row>(&mut self, row: &R);
-    /// Writes a row whose key is not taken, which saves the store a look. If the key were taken, the digest
-    /// of the state would be wrong from then on. Builds with debug assertions check it.
-    fn put_new<R: Row>(&mut self, row: &R) {
-        self.put(row);
-    }
+    /// Writes `row` under `key`. `is_new` promises that the key is not taken.
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool);
     /// Removes the row under `key`, if there is one.
-    fn delete<R: Row>(&mut self, key: &[u8]);
+    fn remove(&mut self, table: Table, key: &[u8]);
 }
 
 /// A failure of the storage, never a fault of the command. The replica must stop applying.

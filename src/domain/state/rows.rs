@@ -11,7 +11,6 @@ macro_rules! row {
     ($row:ty, $table:ident, $key:expr $(, of $($machine:ident).+)?) => {
         impl $crate::state::Row for $row {
             const TABLE: $crate::state::Table = $crate::state::Table::$table;
-            const CACHING: Option<$crate::state::cache::Caching<Self>> = $crate::state::cache::Caching::BY_CLONE;
             fn key(&self) -> Vec<u8> {
                 let key: fn(&Self) -> Vec<u8> = $key;
                 key(self)

@@ -14,7 +14,8 @@ use crate::cluster::KeyringRecord;
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::filing::{Correction, Filing};
 use crate::command::{Action, AdmitNode, BackupAction, Command, RemoveNode, Reply};
-use crate::state::Rows as _;
+use crate::latest::Event;
+use crate::state::RowsExt as _;
 use crate::state::features::FeatureLevel;
 use crate::testing::{TestReplica, command, day, escrow, identity, keyring, node, reveal};
 
@@ -112,9 +113,9 @@ impl Cluster {
         nodes.iter().filter_map(|node| Some((node.id, key(node)?[0]))).collect()
     }
 
-    fn events(&self) -> Vec<AuditEvent> {
+    fn events(&self) -> Vec<Event> {
         let records: Vec<AuditRecord> = self.replica.state.rows(&[], None, 100).unwrap();
-        records.into_iter().filter_map(|record| record.event.released().cloned()).collect()
+        records.into_iter().map(|record| record.event).collect()
     }
 }
 
@@ -130,7 +131,9 @@ fn a_token_makes_one_profile_and_one_record_however_often_it_is_sent() {
     assert_eq!(cluster.profiles(), [("hanna".to_owned(), vec![Role::Helpdesk, Role::Auditor])]);
     let used =
         AuditEvent::InvitationUsed { invitation: id(1), invitee, invited_by: officer("ann"), node: None };
-    assert!(matches!(&cluster.events()[before..], [AuditEvent::Invited { .. }, last] if *last == used));
+    assert!(
+        matches!(&cluster.events()[before..], [Event::Released(AuditEvent::Invited { .. }), last] if *last == used.into())
+    );
 
     // Another token changes the roles of a profile, and never its name.
     cluster.invite(officer("ann"), 2, person("bob", &[Role::Officer])).unwrap();
@@ -373,7 +376,7 @@ fn invitations_that_have_ended_make_room() {
         cluster.replica.state.required::<InvitationRecord>(&id(0).row_key()).unwrap()
     };
     for number in 1..INVITATIONS_MAX as u128 {
-        crate::state::State::put(
+        crate::state::StateExt::put(
             &mut cluster.replica.state,
             &InvitationRecord { id: id(number), ..template.clone() },
         );
@@ -423,5 +426,5 @@ fn only_a_member_gives_the_cluster_a_ca_and_only_in_the_next_keyring() {
     cluster.send(member(), adopt(3)).unwrap_err();
     cluster.send(member(), adopt(2)).unwrap();
     assert_eq!(cluster.replica.state.all::<KeyringRecord>().unwrap(), [keyring(2)]);
-    assert_eq!(cluster.events().pop(), Some(AuditEvent::AuthorityAdopted));
+    assert_eq!(cluster.events().pop(), Some(AuditEvent::AuthorityAdopted.into()));
 }

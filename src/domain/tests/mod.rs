@@ -1,8 +1,5 @@
-//! Tests of the whole domain: scripts with their expected output, and properties of random commands.
+//! Tests of the whole domain: scripts with their expected output, and single topics. `scenarios/` is a program of its own.
 
-mod access;
-mod census;
-mod company;
 mod golden;
 mod invitations;
 mod levels;
@@ -10,10 +7,7 @@ mod lineage;
 mod moves;
 mod notify;
 pub mod pinned;
-mod properties;
 mod recipients;
 mod retention;
 mod revocation;
-#[path = "../../../tests/common/search.rs"]
-mod search;
 mod wording;

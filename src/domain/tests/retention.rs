@@ -13,7 +13,7 @@ use crate::cluster::KeyringRecord;
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::{Action, BackupAction, Command, Reply};
 use crate::reports::lookup;
-use crate::state::State as _;
+use crate::state::StateExt as _;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
 use crate::state::rows::number_key;

@@ -5,7 +5,7 @@ use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_store::snapshot::SnapshotRows;

@@ -7,7 +7,7 @@ use std::path::Path;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::state::{Rows as _, Table};
+use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_store::directory::DataDir;
 use strongroom_store::view::View;
 use strongroom_trail::ChainHead;

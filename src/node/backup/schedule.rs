@@ -15,7 +15,7 @@ use strongroom_config::Period;
 use strongroom_domain::cluster::backup::BackupRecord;
 use strongroom_domain::command::{Action, BackupAction};
 use strongroom_domain::salvage::LastEnding;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};

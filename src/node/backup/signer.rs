@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use strongroom_domain::access::credentials::invitations::NodeKeyRecord;
 use strongroom_domain::cluster::lineage::{Lineage, may_represent_related_cluster};
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::number_key;
 use strongroom_protocol::tls::CertificateFacts;
 use strongroom_protocol::tls::ca::ClusterAuthority;

@@ -17,8 +17,8 @@ use super::bulk::Bulk;
 use super::message::Message;
 
 /// The messages that the receiver with `settings` gets for `record`.
-pub(super) fn messages<R: Rows>(
-    rows: &R,
+pub(super) fn messages(
+    rows: &dyn Rows,
     policy: &Policy,
     settings: &ReceiverSettings,
     record: &AuditRecord,
@@ -71,8 +71,8 @@ fn mailboxes(settings: &ReceiverSettings) -> Vec<Option<String>> {
     }
 }
 
-fn machine_of<R: Rows>(
-    rows: &R,
+fn machine_of(
+    rows: &dyn Rows,
     facts: &Facts<'_>,
     at: Timestamp,
 ) -> Result<Option<MachineAccess>, StateError> {
@@ -88,8 +88,8 @@ fn machine_of<R: Rows>(
 }
 
 /// A group has the same machines here as for approvals, so that its approvers hear of every request.
-fn is_in_groups<R: Rows>(
-    rows: &R,
+fn is_in_groups(
+    rows: &dyn Rows,
     policy: &Policy,
     groups: &[String],
     machine: Option<&MachineAccess>,
@@ -100,8 +100,8 @@ fn is_in_groups<R: Rows>(
 }
 
 /// One address for each user who had the machine at the time `at`, or has it now.
-fn user_addresses<R: Rows>(
-    rows: &R,
+fn user_addresses(
+    rows: &dyn Rows,
     policy: &Policy,
     settings: &ReceiverSettings,
     machine: &MachineAccess,

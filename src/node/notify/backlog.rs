@@ -30,7 +30,7 @@ impl Backlog {
     ///
     /// # Errors
     /// [`StateError`] if the replica cannot be read.
-    pub fn read_all<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<Self>, StateError> {
+    pub fn read_all(rows: &dyn Rows, at: Timestamp) -> Result<Vec<Self>, StateError> {
         let newest = lookup::heads(rows)?.audit.sequence;
         let read = |receiver: ReceiverRecord| {
             let oldest = AuditRecord::after(rows, receiver.position, 1)?.pop();

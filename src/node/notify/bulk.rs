@@ -57,7 +57,7 @@ enum Subjects {
 
 impl Bulk {
     /// The action that `record` may be a part of. `None` for records that always get their own message at once.
-    pub fn of<R: Rows>(rows: &R, record: &AuditRecord) -> Result<Option<Self>, StateError> {
+    pub fn of(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<Self>, StateError> {
         let described = match &record.event {
             Event::Added(event) => added_action(event),
             Event::Released(event) => match request_for_many_keys(rows, record)? {
@@ -184,8 +184,8 @@ impl Subjects {
 /// The number and the first names of the computers in each of these `requests`, if it is open and has any.
 ///
 /// A request has one audit record however long its list is, so only the state knows them.
-pub(super) fn lists<R: Rows>(
-    rows: &R,
+pub(super) fn lists(
+    rows: &dyn Rows,
     requests: &[RequestId],
     at: Timestamp,
 ) -> Result<Vec<(RequestId, String)>, StateError> {
@@ -272,7 +272,7 @@ pub(super) fn has_growing_list(kind: &str) -> bool {
 }
 
 /// The request for many keys under which `record` reveals a key or uses an approval. `None` for any other reveal.
-fn request_for_many_keys<R: Rows>(rows: &R, record: &AuditRecord) -> Result<Option<RequestId>, StateError> {
+fn request_for_many_keys(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<RequestId>, StateError> {
     let approval = match record.event.released() {
         Some(AuditEvent::RevealReconciled { reveal, .. }) if reveal.is_one_of_many() => {
             return Ok(reveal.approval);

@@ -224,8 +224,8 @@ impl Courier {
 
 impl Batch {
     /// The next stretch after the record `after`. The inner error is a fault of the settings.
-    pub fn read<R: Rows>(
-        rows: &R,
+    pub fn read(
+        rows: &dyn Rows,
         settings: &ReceiverSettings,
         after: u64,
     ) -> Result<Result<Self, String>, StateError> {

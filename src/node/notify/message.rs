@@ -127,9 +127,9 @@ impl Message {
     }
 
     /// Puts first what `record` does not say: that the computer is lost, and why an open request needs approval.
-    pub fn explain<R: Rows>(
+    pub fn explain(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         policy: &Policy,
         record: &AuditRecord,
     ) -> Result<(), StateError> {

@@ -403,10 +403,15 @@ impl Server {
     /// [`ServerError::Node`] if consensus stops by itself, for example because a disk failed, or if a background duty
     /// panics.
     pub fn run(self, stop: StopSignals) -> BoxFuture<'static, Result<(), ServerError>> {
-        Box::pin(self.serve(stop))
+        Box::pin(self.serve(stop, serve_web))
     }
 
-    async fn serve(self, stop: StopSignals) -> Result<(), ServerError> {
+    /// `serve_web` is passed in, so that the tests of this crate that start a node need not compile the portal.
+    async fn serve(
+        self,
+        stop: StopSignals,
+        serve_web: fn(TcpListener, WebSetup, &Service, PortLimits) -> Port,
+    ) -> Result<(), ServerError> {
         let Self { service, api, peer, admin, web, checks, limits, proxies } = self;
         let bound = |limit: u64| usize::try_from(limit).unwrap_or(Semaphore::MAX_PERMITS);
         let drain = limits.drain_timeout();

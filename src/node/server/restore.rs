@@ -14,7 +14,7 @@ use strongroom_domain::cluster::{NODES_MAX, NodeRecord};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::{Rows as _, StateError};
+use strongroom_domain::state::{RowsExt as _, StateError};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_store::staging::Staging;
 use strongroom_util::error::chain;

@@ -15,7 +15,7 @@ use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::command::Action;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{
     AdoptAuthorityRequest, AuthorityStatus, Credential, Directory, DirectoryRequest, ShowAuthorityRequest,

@@ -10,7 +10,7 @@ use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::LastContact;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::peer::SettingsSummary;
 use strongroom_values::ids::{NodeId, Role};
 use utoipa::ToSchema;
@@ -148,7 +148,7 @@ impl Service {
 }
 
 /// The cluster cannot count the officers of another CA.
-fn has_enough_officers<R: Rows>(rows: &R, uses_cluster_ca: bool) -> Result<bool, StateError> {
+fn has_enough_officers(rows: &dyn Rows, uses_cluster_ca: bool) -> Result<bool, StateError> {
     let profiles: Vec<ProfileRecord> = rows.rows(&[], None, PROFILES_MAX)?;
     let officers: BTreeSet<_> = profiles
         .iter()

@@ -10,7 +10,7 @@ use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::latest::{Cause, ComputerFacts};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{Freshness, RecoverResponse, RevealWarning};
 use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,
@@ -182,8 +182,8 @@ struct Remarks {
 
 impl Remarks {
     /// The reveal is audited, so a row that cannot be read must not withhold the key. Nobody is then known as its user.
-    fn read<R: Rows>(
-        rows: &R,
+    fn read(
+        rows: &dyn Rows,
         key: &KeyRecord,
         by: &Identity,
         named: Option<&UserName>,
@@ -197,8 +197,8 @@ impl Remarks {
         remarks
     }
 
-    fn try_read<R: Rows>(
-        rows: &R,
+    fn try_read(
+        rows: &dyn Rows,
         key: &KeyRecord,
         by: &Identity,
         named: Option<&UserName>,

@@ -9,7 +9,7 @@ use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{
     Consistency, CreateEnrolmentKeyRequest, CreateEnrolmentKeyResponse, DeviceCertificate, EnrolRequest,
     EnrolledDevice, EnrolmentKeyFacts, ListDevicesRequest, ListDevicesResponse, ListEnrolmentKeysRequest,
@@ -365,8 +365,8 @@ fn key_facts(key: EnrolmentKeyRecord) -> EnrolmentKeyFacts {
 
 /// The devices in use after the row key `after`. The next page begins after the name of the last one, so a page has all devices
 /// of that name, even beyond `limit`. Only the last page has fewer than `limit`.
-pub(super) fn page_of_devices<R: Rows>(
-    rows: &R,
+pub(super) fn page_of_devices(
+    rows: &dyn Rows,
     after: Option<&[u8]>,
     limit: usize,
 ) -> Result<Vec<DeviceRecord>, StateError> {

@@ -7,7 +7,7 @@ use strongroom_domain::command::filing::{SealedCopy, SealingRequest};
 use strongroom_domain::command::{Command, Reply, ResealedKey};
 use strongroom_domain::latest::{Answer, Denial};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::StateError;
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_store::view::Transaction;
 use strongroom_values::ids::LogPosition;
 use tokio::time::Instant;
@@ -48,7 +48,7 @@ impl Service {
         &self,
         command: Command,
         dry_run: bool,
-        read: impl FnOnce(&Transaction, u64) -> Result<T, StateError> + Send + 'static,
+        read: impl FnOnce(&dyn Rows, u64) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let audited = lookup::heads(&self.node.view()?).map_err(NodeError::from)?.audit.sequence;
         if !dry_run {
@@ -80,7 +80,7 @@ fn rehearse(
     keyring: &Keyring,
 ) -> Result<Answer, NodeError> {
     for _ in 0..ROUNDS_MAX {
-        match state.apply(&command, LogPosition { index: last.index + 1, ..last })? {
+        match command.apply(state, LogPosition { index: last.index + 1, ..last })? {
             Answer { reply: Reply::NeedsSealing(requests), .. } => {
                 command = command.with_sealings(seal_copies(keyring, requests)?);
             }

@@ -13,7 +13,7 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::number_key;
-use strongroom_domain::state::{Rows as _, StateError};
+use strongroom_domain::state::{RowsExt as _, StateError};
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
 use strongroom_protocol::proto::{

@@ -3,7 +3,7 @@
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_protocol::proto::{

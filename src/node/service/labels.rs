@@ -81,8 +81,8 @@ impl Service {
 }
 
 /// The label as it is stored, and the machine that it means.
-fn locate<R: Rows>(
-    rows: &R,
+fn locate(
+    rows: &dyn Rows,
     caller: &Caller,
     label: MachineLabel,
 ) -> Result<(MachineLabel, MachineId), StateError> {
@@ -97,8 +97,8 @@ fn locate<R: Rows>(
 }
 
 /// Whether `label` would change the machine `id`.
-fn is_news<R: Rows>(
-    rows: &R,
+fn is_news(
+    rows: &dyn Rows,
     (caller, import): (&Caller, RequestId),
     label: &MachineLabel,
     id: &MachineId,

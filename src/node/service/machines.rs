@@ -127,7 +127,7 @@ impl Service {
     }
 }
 
-fn is_known<R: Rows>(rows: &R, message: proto::ImportedMachine) -> Result<bool, StateError> {
+fn is_known(rows: &dyn Rows, message: proto::ImportedMachine) -> Result<bool, StateError> {
     let (serial, unit, notes) =
         (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes));
     let Ok(ImportedMachine { machine: name, description, users }) = machine(message) else {

@@ -175,8 +175,8 @@ fn decision(message: &DecideApprovalRequest) -> Result<(RequestId, DecideApprova
     Ok((wire::request_id(&message.request_id)?, DecideApproval { approval, granted: message.granted }))
 }
 
-fn approval<R: Rows>(
-    rows: &R,
+fn approval(
+    rows: &dyn Rows,
     approval: Approval,
     policy: &Policy,
     degraded: bool,

@@ -19,7 +19,7 @@ use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_protocol::proto::peer::relay_request::Question;
 use strongroom_protocol::proto::peer::relay_response::Answer;

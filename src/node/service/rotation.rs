@@ -198,7 +198,7 @@ fn may_be_repeated(view: &View, key_id: KeyId, at: Timestamp) -> Result<bool, St
 fn rehearse(view: View, command: &Command) -> Result<Option<Committed>, StateError> {
     let (position, audited) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
     let mut copy = Transaction::over(view);
-    let answer = copy.apply(command, position)?;
+    let answer = command.apply(&mut copy, position)?;
     let is_repeated =
         matches!(answer.reply, Reply::KeyConfirmed(_)) && lookup::heads(&copy)?.audit == audited;
     Ok(is_repeated.then_some((position, answer).into()))

@@ -14,7 +14,7 @@ use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
 use strongroom_protocol::tls::PathSerials;

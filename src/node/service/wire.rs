@@ -262,7 +262,7 @@ pub fn key(found: FoundKey) -> proto::Key {
 ///
 /// # Errors
 /// [`StateError`] if the replica cannot be read.
-pub fn keyring_status<S: Rows>(rows: &S) -> Result<Option<proto::KeyringStatus>, StateError> {
+pub fn keyring_status(rows: &dyn Rows) -> Result<Option<proto::KeyringStatus>, StateError> {
     let Some(KeyringRecord { generation, current_key_version, .. }) = lookup::keyring(rows)? else {
         return Ok(None);
     };

@@ -3,13 +3,13 @@
 use std::ops::{Bound, RangeBounds};
 
 use bytes::{Buf as _, Bytes};
-use strongroom_domain::state::{Row, Rows, StateError, Table};
 
 use super::SnapshotFile;
 use super::file::damaged;
 use crate::StoreError;
 use crate::database::ShortKey;
-use crate::view::{PrefixRange, decode, row_key};
+use crate::view::{PrefixRange, short_key};
+use strongroom_domain::state::{Rows, StateError, Table};
 
 /// Bytes of rows from one key of the index to the next. The index takes some 3 MiB for each GiB of the file.
 const BLOCK_BYTES: usize = 32 * 1024;
@@ -58,7 +58,7 @@ impl SnapshotRows {
     }
 
     /// At most `limit` rows whose keys are in `range`.
-    fn read<R: Row>(&self, range: &PrefixRange, limit: usize) -> Result<Vec<R>, StateError> {
+    fn read(&self, range: &PrefixRange, limit: usize) -> Result<Vec<Bytes>, StateError> {
         let from = (range.lower.as_ref().map(ShortKey::as_slice), Bound::<&[u8]>::Unbounded);
         let has_begun = |key: &[u8]| RangeBounds::<[u8]>::contains(&from, key);
         let first = self.blocks.partition_point(|block| !has_begun(&block.first_key)).saturating_sub(1);
@@ -74,7 +74,7 @@ impl SnapshotRows {
                     return Ok(rows);
                 }
                 if has_begun(key) {
-                    rows.push(decode(value)?);
+                    rows.push(Bytes::copy_from_slice(value));
                 }
             }
         }
@@ -83,14 +83,20 @@ impl SnapshotRows {
 }
 
 impl Rows for SnapshotRows {
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        let key = ShortKey::from(row_key::<R>(key));
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        let key = short_key(table, key);
         let (end, lower) = ([&key[..], &[0]].concat().into(), Bound::Included(key.clone()));
         Ok(self.read(&PrefixRange { prefix: key, lower, end }, 1)?.pop())
     }
 
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        self.read(&PrefixRange::new::<R>(prefix, after), limit)
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        self.read(&PrefixRange::new(table, prefix, after), limit)
     }
 }
 
@@ -102,13 +108,14 @@ fn next_row<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::access::credentials::source::SessionGeneration;
-    use strongroom_domain::state::State as _;
     use strongroom_domain::state::memory::Memory;
+    use strongroom_domain::state::{Row as _, RowsExt as _, StateExt as _};
 
     use super::*;
     use crate::applied::Applied;
     use crate::format;
     use crate::snapshot::Snapshots;
+    use crate::view::row_key;
 
     #[test]
     fn a_file_answers_like_the_state_it_was_made_from_at_every_edge_of_a_block() {

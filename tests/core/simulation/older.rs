@@ -215,7 +215,7 @@ fn keys_on(world: &World, host: &Host, entries: Entries) -> BTreeSet<Fingerprint
     keys
 }
 
-fn keys_in(rows: &impl Rows) -> BTreeSet<Fingerprint> {
+fn keys_in(rows: &dyn Rows) -> BTreeSet<Fingerprint> {
     let keys = lookup::keys_after(rows, None, usize::MAX).expect("read");
     keys.iter().map(|key| key.fingerprint).collect()
 }

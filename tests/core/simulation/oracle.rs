@@ -103,7 +103,7 @@ impl Oracle {
     }
 
     /// What is missing, at a replica that has applied `index`, of what it should have by then.
-    pub fn missing_at(&self, rows: &impl Rows, index: u64) -> Option<String> {
+    pub fn missing_at(&self, rows: &dyn Rows, index: u64) -> Option<String> {
         for (id, told) in self.kept.iter().filter(|(_, told)| told.position.index <= index) {
             let found = lookup::key(rows, *id).expect("read");
             if !self.is_as_told(*id, found.as_ref()) {

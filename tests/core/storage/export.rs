@@ -9,7 +9,7 @@ use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::{MachineReport, history};
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::{Rows, Table};
+use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_domain::testing::logged;
 use strongroom_node::raft::storage::StorageOptions;
 use strongroom_store::StoreError;

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use strongroom_domain::command::Command;
 use strongroom_domain::keys::MachineKey;
 use strongroom_domain::machines::UserMachine;
-use strongroom_domain::state::Rows;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_node::raft::storage::StorageOptions;
 

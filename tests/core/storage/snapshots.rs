@@ -7,7 +7,7 @@ use std::time::Duration;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use strongroom_domain::machines::{USERS_PER_MACHINE_MAX, UserMachine};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::testing::logged;
 use strongroom_node::raft::storage::state_machine::snapshot_of;
 use strongroom_node::raft::storage::{ErasureStep, StorageOptions};

@@ -11,8 +11,8 @@ use crate::state::features::FeatureLevel;
 use crate::state::{Rows, StateError};
 
 /// Whether a reveal of `key` requires approval.
-pub(super) fn requires_approval<R: Rows>(
-    rows: &R,
+pub(super) fn requires_approval(
+    rows: &dyn Rows,
     (policy, level): (&Policy, FeatureLevel),
     key: &KeyRecord,
 ) -> Result<bool, StateError> {
@@ -25,8 +25,8 @@ pub(super) fn requires_approval<R: Rows>(
 }
 
 /// Whether an approval pattern matches the id of `machine` or its host name.
-fn is_listed<R: Rows>(
-    rows: &R,
+fn is_listed(
+    rows: &dyn Rows,
     (policy, level): (&Policy, FeatureLevel),
     machine: &MachineId,
 ) -> Result<bool, StateError> {

@@ -59,7 +59,7 @@ impl AddedRow for UserChanges {
 }
 
 /// The days for which a computer must have been retired before it can be purged.
-pub fn purge_days<R: Rows>(rows: &R, policy: &Policy) -> Result<u32, StateError> {
+pub fn purge_days(rows: &dyn Rows, policy: &Policy) -> Result<u32, StateError> {
     let days = policy.retention.purge_after_days();
     Ok(if is_on(rows)? { days.max(PURGE_DAYS_MIN) } else { days })
 }

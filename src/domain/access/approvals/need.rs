@@ -36,7 +36,7 @@ use crate::state::{Rows, StateError};
 use crate::{legacy, policy};
 
 /// The computers that `key` may open: its own, one that is being merged into it, and those with the same secret.
-pub(crate) fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<MachineRecord>, StateError> {
+pub(crate) fn opened_by(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<MachineRecord>, StateError> {
     let mut ids = BTreeSet::from([key.machine.clone()]);
     ids.extend(lookup::access(rows, &key.machine)?.and_then(|access| access.absorbing));
     for copy in SecretRecord::read(rows, key.fingerprint)?.keys {
@@ -53,7 +53,7 @@ pub(crate) fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<Machin
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+pub fn is_lost(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
     for machine in opened_by(rows, key)? {
         if lookup::access(rows, &machine.id)?.is_some_and(|access| access.life.loss.is_some()) {
             return Ok(true);
@@ -63,17 +63,13 @@ pub fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
 }
 
 /// Whether a reveal of `key` requires approval.
-pub(crate) fn requires_approval<R: Rows>(
-    rows: &R,
-    key: &KeyRecord,
-    at: Timestamp,
-) -> Result<bool, StateError> {
+pub(crate) fn requires_approval(rows: &dyn Rows, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
     requires_approval_under(rows, (&*policy::in_force(rows)?, features::feature_level(rows)?), key, at)
 }
 
 /// Like [`requires_approval`], under this policy and level. The policy may match a computer by any of its names.
-pub(crate) fn requires_approval_under<R: Rows>(
-    rows: &R,
+pub(crate) fn requires_approval_under(
+    rows: &dyn Rows,
     (policy, level): (&Policy, FeatureLevel),
     key: &KeyRecord,
     at: Timestamp,
@@ -116,8 +112,8 @@ pub enum Need {
 
 impl Need {
     /// The most serious reason that applies to a key; `None` if the key needs no approval or does not exist.
-    pub fn of<R: Rows>(
-        rows: &R,
+    pub fn of(
+        rows: &dyn Rows,
         policy: &Policy,
         key: KeyId,
         at: Timestamp,
@@ -155,7 +151,7 @@ impl<'a> ApprovalPatterns<'a> {
     }
 
     /// Whether a reveal of `key` requires approval.
-    pub fn apply_to<R: Rows>(&self, rows: &R, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
+    pub fn apply_to(&self, rows: &dyn Rows, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
         let copies = SecretRecord::read(rows, key.fingerprint)?.keys;
         for copy in BTreeSet::from_iter(copies.into_iter().chain([key.id])) {
             let past = KeyPast::of(rows, copy)?;
@@ -179,9 +175,9 @@ impl<'a> ApprovalPatterns<'a> {
     }
 
     /// The patterns that match `computer`, or anybody who has been its user during the life of `key`.
-    pub fn on_machine<R: Rows>(
+    pub fn on_machine(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         computer: &Computer,
         key: &KeyRecord,
     ) -> Result<BTreeSet<String>, StateError> {
@@ -212,7 +208,7 @@ impl<'a> ApprovalPatterns<'a> {
     }
 
     /// The patterns that match the person called `user`, or that did through a former link.
-    pub fn on_user<R: Rows>(&self, rows: &R, user: &UserName) -> Result<BTreeSet<String>, StateError> {
+    pub fn on_user(&self, rows: &dyn Rows, user: &UserName) -> Result<BTreeSet<String>, StateError> {
         let names = UserNames::of(rows, &self.policy.domains, user)?;
         let user_names = names.iter().map(UserName::folded).collect();
         let mut found = self.matching(&PatternTargets { user_names, ..PatternTargets::default() });

@@ -16,7 +16,7 @@ use crate::access::records::labels::NAMES_MAX;
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
 use crate::state::growth::AddedRow;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, State, StateError};
 use crate::{legacy, policy};
 
 /// Most stored requests.
@@ -225,13 +225,13 @@ impl Request {
     }
 
     /// The open requests, the oldest first.
-    pub fn queue<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<Self>, StateError> {
+    pub fn queue(rows: &dyn Rows, at: Timestamp) -> Result<Vec<Self>, StateError> {
         Self::open(rows, &[], at)
     }
 
     /// The open requests for `deed`, the oldest first.
-    pub(crate) fn open_for<R: Rows>(
-        rows: &R,
+    pub(crate) fn open_for(
+        rows: &dyn Rows,
         deed: &RequestedAction,
         at: Timestamp,
     ) -> Result<Vec<Self>, StateError> {
@@ -240,7 +240,7 @@ impl Request {
         Ok(open)
     }
 
-    fn open<R: Rows>(rows: &R, prefix: &[u8], at: Timestamp) -> Result<Vec<Self>, StateError> {
+    fn open(rows: &dyn Rows, prefix: &[u8], at: Timestamp) -> Result<Vec<Self>, StateError> {
         let mut open = Vec::new();
         for request in Self::list(rows, prefix, None, REQUESTS_MAX)? {
             if request.is_open(rows, at)? {
@@ -251,7 +251,7 @@ impl Request {
         Ok(open)
     }
 
-    pub(crate) fn is_open<R: Rows>(&self, rows: &R, at: Timestamp) -> Result<bool, StateError> {
+    pub(crate) fn is_open(&self, rows: &dyn Rows, at: Timestamp) -> Result<bool, StateError> {
         Ok(at < self.expires_at
             && match &self.deed {
                 RequestedAction::SetPolicy { replaces, .. } => {
@@ -267,7 +267,7 @@ impl Request {
     }
 
     /// Grants the request `id` in a `state` that is thrown away, so that a dry run can show what would follow.
-    pub fn pretend_granted<S: State>(state: &mut S, id: RequestId, at: Timestamp) -> Result<(), StateError> {
+    pub fn pretend_granted(state: &mut dyn State, id: RequestId, at: Timestamp) -> Result<(), StateError> {
         for request in Self::queue(state, at)?.into_iter().filter(|request| request.id == id) {
             let (key, root) = (request.row_key(), Identity { role: Role::Node, ..request.asked_by.clone() });
             Self { granted_by: Some(root), ..request }.put(state, &key);
@@ -281,9 +281,9 @@ impl Request {
     }
 
     /// Up to `limit` of the listed computers, starting after `after`.
-    pub fn listed<R: Rows>(
+    pub fn listed(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         after: Option<&MachineId>,
         limit: usize,
     ) -> Result<Vec<Listed>, StateError> {
@@ -292,9 +292,9 @@ impl Request {
 
     /// Like [`Self::listed`], for display to the approver. A bulk reveal also shows the other names of each computer,
     /// because an importer could rename a computer to make it look like the rest of the list.
-    pub fn shown<R: Rows>(
+    pub fn shown(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         after: Option<&MachineId>,
         limit: usize,
     ) -> Result<Vec<Listed>, StateError> {
@@ -314,7 +314,7 @@ impl Request {
     }
 
     /// The request's entry for `machine`.
-    pub fn entry_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<Option<Listed>, StateError> {
+    pub fn entry_of(&self, rows: &dyn Rows, machine: &MachineId) -> Result<Option<Listed>, StateError> {
         Listed::read(rows, &self.key_of(machine))
     }
 
@@ -351,8 +351,8 @@ impl UserChange {
 }
 
 /// The officer whose request to purge the computer is open at the time `at`.
-pub fn purge_asked_by<R: Rows>(
-    rows: &R,
+pub fn purge_asked_by(
+    rows: &dyn Rows,
     access: &MachineAccess,
     at: Timestamp,
 ) -> Result<Option<Identity>, StateError> {

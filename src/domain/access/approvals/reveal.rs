@@ -8,7 +8,7 @@ use crate::access::records::denial::Denial;
 use crate::policy::document::Policy;
 use crate::state::growth::AddedRow;
 use crate::state::rows::{joined, row};
-use crate::state::{Row as _, Rows, StateError, Table};
+use crate::state::{Row as _, Rows, RowsExt as _, StateError, Table};
 
 /// Most reveals that can await approval at a time.
 pub const APPROVALS_MAX: usize = 1_000;
@@ -49,7 +49,7 @@ impl Approval {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn overrules<R: Rows>(&self, rows: &R) -> Result<Option<Denial>, StateError> {
+    pub fn overrules(&self, rows: &dyn Rows) -> Result<Option<Denial>, StateError> {
         let is_stored = rows.row::<Self>(&self.key())?.is_some_and(|stored| stored.id == self.id);
         Ok(Overruled::read(rows, &self.key())?.filter(|_| is_stored).map(|fields| fields.denial))
     }

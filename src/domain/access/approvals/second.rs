@@ -17,7 +17,7 @@ use crate::policy::is_second;
 use crate::state::{Rows, StateError};
 
 /// Refuses an approver who uses the profile that `setup` created.
-pub fn check_credential<R: Rows>(rows: &R, source: &Source) -> Result<Result<(), Refusal>, StateError> {
+pub fn check_credential(rows: &dyn Rows, source: &Source) -> Result<Result<(), Refusal>, StateError> {
     if !is_by_setup(rows, source)? {
         return Ok(Ok(()));
     }
@@ -28,9 +28,9 @@ pub fn check_credential<R: Rows>(rows: &R, source: &Source) -> Result<Result<(),
 
 impl Request {
     /// Checks that `by`, with the credential in `source`, may grant the request.
-    pub fn check_second<R: Rows>(
+    pub fn check_second(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         by: &Identity,
         source: &Source,
     ) -> Result<Result<(), Refusal>, StateError> {
@@ -56,7 +56,7 @@ impl Request {
 }
 
 /// Whether two-person control is on and the caller uses a profile that `setup` created.
-pub(crate) fn is_by_setup<R: Rows>(rows: &R, source: &Source) -> Result<bool, StateError> {
+pub(crate) fn is_by_setup(rows: &dyn Rows, source: &Source) -> Result<bool, StateError> {
     let Some(id) = source.profile() else { return Ok(false) };
     let profile = ProfileRecord::read(rows, id)?;
     Ok(super::is_on(rows)? && profile.map_or(Ok(false), |profile| is_left_by_setup(rows, &profile))?)

@@ -14,8 +14,8 @@ impl PatternTargets {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<R: Rows>(
-        rows: &R,
+    pub fn read(
+        rows: &dyn Rows,
         policy: &Policy,
         access: &MachineAccess,
         since: Timestamp,
@@ -28,8 +28,8 @@ impl PatternTargets {
         )
     }
 
-    pub(crate) fn read_with<R: Rows>(
-        rows: &R,
+    pub(crate) fn read_with(
+        rows: &dyn Rows,
         policy: &Policy,
         access: &MachineAccess,
         users_since: Option<Timestamp>,
@@ -58,9 +58,9 @@ impl PatternSet {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn lists<R: Rows>(
+    pub fn lists(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         policy: &Policy,
         access: &MachineAccess,
         since: Timestamp,

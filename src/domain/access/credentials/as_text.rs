@@ -113,7 +113,7 @@ impl Source {
     }
 
     /// The text of the scope, if the identity provider gave one.
-    pub(crate) fn scope(&self) -> Option<&str> {
+    pub fn scope(&self) -> Option<&str> {
         self.address[self.network_address().len()..].strip_prefix(SCOPE_MARK)?.split(' ').next()
     }
 

@@ -24,7 +24,7 @@ use crate::access::records::lookup;
 use crate::access::records::usage::Usage;
 use crate::state::growth::AddedRow;
 use crate::state::rows::row;
-use crate::state::{Rows, State, StateError, Table};
+use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _, Table};
 
 /// Most devices that one enrolment key enrols.
 pub const DEVICES_PER_KEY_MAX: u32 = 1_000_000;
@@ -127,16 +127,12 @@ impl AddedRow for Namesakes {
 }
 
 impl Namesakes {
-    fn of<S: Rows>(rows: &S, name: &MachineId) -> Result<Self, StateError> {
+    fn of(rows: &dyn Rows, name: &MachineId) -> Result<Self, StateError> {
         Ok(Self::read(rows, &DeviceRecord::row_key(name))?.unwrap_or_default())
     }
 
     /// Whether the device `id`, which authenticates as `identity`, has presented a computer certificate.
-    pub(crate) fn vouch_for<S: Rows>(
-        rows: &S,
-        identity: &Identity,
-        id: DeviceId,
-    ) -> Result<bool, StateError> {
+    pub(crate) fn vouch_for(rows: &dyn Rows, identity: &Identity, id: DeviceId) -> Result<bool, StateError> {
         let Ok(name) = MachineId::try_from(identity.name.clone()) else { return Ok(false) };
         Ok(Self::of(rows, &name)?.vouched.contains(&id))
     }
@@ -144,7 +140,7 @@ impl Namesakes {
 
 impl UsedCertificates {
     /// The used certificates of `machine`.
-    pub(crate) fn read<S: Rows>(rows: &S, machine: &MachineId) -> Result<Self, StateError> {
+    pub(crate) fn read(rows: &dyn Rows, machine: &MachineId) -> Result<Self, StateError> {
         let name =
             Canonical::new("strongroom computer name v1").bytes(&DeviceRecord::row_key(machine)).sha256();
         Ok(rows.row(&name)?.unwrap_or(Self { name, issued_at: Timestamp(0), holders: Vec::new() }))
@@ -194,27 +190,23 @@ impl DeviceRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn has_access<S: Rows>(&self, rows: &S) -> Result<bool, StateError> {
+    pub fn has_access(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         Ok(!self.is_revoked && !self.enrolled_with(rows)?.is_some_and(|key| key.revokes_devices))
     }
 
     /// The devices that have enrolled as `machine`, the newest last.
-    pub(crate) fn all_named<S: Rows>(rows: &S, machine: &MachineId) -> Result<Vec<Self>, StateError> {
+    pub(crate) fn all_named(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<Self>, StateError> {
         rows.row::<Self>(&Self::row_key(machine))?.map_or(Ok(Vec::new()), |newest| newest.with_earlier(rows))
     }
 
     /// The record of the device `id`, which authenticates as `identity`. `None` if its certificate is from another CA.
-    pub(crate) fn of<S: Rows>(
-        rows: &S,
-        identity: &Identity,
-        id: DeviceId,
-    ) -> Result<Option<Self>, StateError> {
+    pub(crate) fn of(rows: &dyn Rows, identity: &Identity, id: DeviceId) -> Result<Option<Self>, StateError> {
         let Ok(name) = MachineId::try_from(identity.name.clone()) else { return Ok(None) };
         Ok(Self::all_named(rows, &name)?.into_iter().find(|device| device.id() == id))
     }
 
     /// The earlier devices with the same name, followed by `self`, which must be the newest.
-    pub(crate) fn with_earlier<S: Rows>(self, rows: &S) -> Result<Vec<Self>, StateError> {
+    pub(crate) fn with_earlier(self, rows: &dyn Rows) -> Result<Vec<Self>, StateError> {
         let mut devices = Namesakes::of(rows, &self.machine)?.earlier;
         devices.push(self);
         Ok(devices)
@@ -225,7 +217,7 @@ impl DeviceRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn with_others_in_use<S: Rows>(self, rows: &S) -> Result<Vec<Self>, StateError> {
+    pub fn with_others_in_use(self, rows: &dyn Rows) -> Result<Vec<Self>, StateError> {
         let mut devices = Namesakes::of(rows, &self.machine)?.earlier;
         if !devices.is_empty() {
             let usage = Usage::read(rows, &resolve(rows, &self.machine, "")?.id().row_key())?;
@@ -238,7 +230,7 @@ impl DeviceRecord {
 
     /// Adds the device to those with the same name, or replaces its existing record. `is_vouched_for` says that it has
     /// presented a computer certificate.
-    pub(crate) fn store<S: State>(self, state: &mut S, is_vouched_for: bool) -> Result<(), StateError> {
+    pub(crate) fn store(self, state: &mut dyn State, is_vouched_for: bool) -> Result<(), StateError> {
         let (name, id) = (self.machine.clone(), self.id());
         let (before, mut devices) = (Namesakes::of(state, &name)?, Self::all_named(state, &name)?);
         match devices.iter().position(|device| device.id() == id) {
@@ -265,7 +257,7 @@ impl DeviceRecord {
     }
 
     /// The enrolment key of the device, if it had one.
-    pub(crate) fn enrolled_with<S: Rows>(&self, rows: &S) -> Result<Option<EnrolmentKeyRecord>, StateError> {
+    pub(crate) fn enrolled_with(&self, rows: &dyn Rows) -> Result<Option<EnrolmentKeyRecord>, StateError> {
         let id = Some(self.enrolment_key).filter(|id| *id != EnrolmentKeyId::NONE);
         id.map(|id| rows.required(id.0.as_bytes())).transpose()
     }
@@ -276,7 +268,7 @@ impl DeviceRecord {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn devices_of<S: Rows>(rows: &S, machine: &MachineId) -> Result<Vec<DeviceRecord>, StateError> {
+pub fn devices_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<DeviceRecord>, StateError> {
     let other_names =
         lookup::access(rows, machine)?.map(|access| access.serial.into_iter().chain(access.former_ids));
     let prefixes: BTreeSet<Vec<u8>> = other_names
@@ -302,8 +294,8 @@ pub fn devices_of<S: Rows>(rows: &S, machine: &MachineId) -> Result<Vec<DeviceRe
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn is_enrolled<S: Rows>(
-    rows: &S,
+pub fn is_enrolled(
+    rows: &dyn Rows,
     machine: &MachineId,
     public_key: &PublicKeyHash,
 ) -> Result<bool, StateError> {

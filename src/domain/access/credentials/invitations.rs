@@ -16,7 +16,7 @@ use crate::access::records::control;
 use crate::cluster::{ClusterRecord, KeyringRecord, lookup};
 use crate::policy::{self, Operation};
 use crate::state::rows::{ONLY_ROW, number_key, row};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Longest life of an invitation, in hours: 30 days.
 pub const INVITATION_HOURS_MAX: u32 = 30 * 24;
@@ -205,7 +205,7 @@ impl InvitationRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn end<S: Rows>(&self, rows: &S, at: Timestamp) -> Result<Option<&'static str>, StateError> {
+    pub fn end(&self, rows: &dyn Rows, at: Timestamp) -> Result<Option<&'static str>, StateError> {
         let ends = [
             (self.is_revoked, "revoked"),
             (self.used >= self.invitee.count(), "used up"),
@@ -218,7 +218,7 @@ impl InvitationRecord {
 
     /// The event that has invalidated the invitation, also for nodes that have redeemed it but not joined yet: a
     /// restore, or the removal of a node.
-    fn ending_event<S: Rows>(&self, rows: &S) -> Result<Option<&'static str>, StateError> {
+    fn ending_event(&self, rows: &dyn Rows) -> Result<Option<&'static str>, StateError> {
         if rows.required::<ClusterRecord>(ONLY_ROW)?.id != self.cluster {
             return Ok(Some("ended by a restore"));
         }
@@ -239,7 +239,7 @@ impl InvitationRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn waits_for_approval<S: Rows>(&self, rows: &S) -> Result<bool, StateError> {
+    pub fn waits_for_approval(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         let is_harmless = matches!(&self.invitee, Invitee::Person { roles, .. } if roles == &[Role::Auditor]);
         let is_exempt = is_harmless || self.created_by.role == Role::Node || self.approved_by.is_some();
         Ok(!is_exempt && !control::is_on(rows)? && policy::in_force(rows)?.invitations.need_second_person())
@@ -249,7 +249,7 @@ impl InvitationRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn waits_for_key<S: Rows>(&self, rows: &S) -> Result<bool, StateError> {
+    pub fn waits_for_key(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         Ok(self.created_by.role != Role::Node && control::is_on(rows)?)
     }
 }
@@ -260,7 +260,7 @@ impl NodeKeyRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn valid_key<S: Rows>(&self, rows: &S, at: Timestamp) -> Result<Option<PublicKeyHash>, StateError> {
+    pub fn valid_key(&self, rows: &dyn Rows, at: Timestamp) -> Result<Option<PublicKeyHash>, StateError> {
         let is_valid = match &self.joining {
             Some(joining) if lookup::node(rows, self.id)?.is_none() => {
                 match rows.row::<InvitationRecord>(&joining.invitation.row_key())? {
@@ -284,7 +284,7 @@ impl ProfileRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<S: Rows>(rows: &S, id: DeviceId) -> Result<Option<Self>, StateError> {
+    pub fn read(rows: &dyn Rows, id: DeviceId) -> Result<Option<Self>, StateError> {
         rows.row(id.0.as_bytes())
     }
 
@@ -303,7 +303,7 @@ impl KnownAuthority {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn is_noted<S: Rows>(&self, rows: &S) -> Result<bool, StateError> {
+    pub fn is_noted(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         let noted = rows.row::<Self>(self.holder.0.as_bytes())?;
         Ok(noted.is_some_and(|noted| noted.key_version >= self.key_version))
     }

@@ -10,7 +10,7 @@ use strongroom_values::certificates::{ListHeading, ListScope};
 use strongroom_values::ids::Timestamp;
 
 use crate::state::rows::row;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Bytes in each part of a list but the last.
 pub const LIST_PART_BYTES: usize = 256 * 1024;
@@ -75,7 +75,7 @@ impl ListPart {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn join<R: Rows>(rows: &R, list: &ListHeading) -> Result<Vec<u8>, StateError> {
+    pub fn join(rows: &dyn Rows, list: &ListHeading) -> Result<Vec<u8>, StateError> {
         let mut der = Vec::with_capacity(list.bytes);
         for place in 0..Self::count(list) {
             der.extend(rows.required::<Self>(&Self::row_key(&list.digest, place))?.content);
@@ -94,7 +94,7 @@ impl ListRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn all<R: Rows>(rows: &R) -> Result<Vec<Self>, StateError> {
+    pub fn all(rows: &dyn Rows) -> Result<Vec<Self>, StateError> {
         rows.rows(&[], None, LISTS_MAX)
     }
 
@@ -102,7 +102,7 @@ impl ListRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn stored<R: Rows>(rows: &R) -> Result<Vec<ListHeading>, StateError> {
+    pub fn stored(rows: &dyn Rows) -> Result<Vec<ListHeading>, StateError> {
         Ok(Self::all(rows)?.into_iter().filter_map(|record| record.stored).collect())
     }
 

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Invalid, MachineId, Role};
 
@@ -19,16 +20,13 @@ use crate::access::records::undos::unit_awaits_undo;
 use crate::policy::document::Policy;
 use crate::policy::latest;
 use crate::policy::patterns::{MachinePatterns, PatternTargets};
-use crate::state::{Row, Rows, StateError};
+use crate::state::cache::Cache;
+use crate::state::{Rows, StateError, Table, Visibility};
 
 /// Most groups in a scope, which has to fit into a cookie.
 pub const SCOPE_GROUPS_MAX: usize = 16;
 /// The roles that can be limited. Every other role changes or audits the whole cluster, and so could escape a scope.
 pub const SCOPED_ROLES: [Role; 2] = [Role::HelpdeskAdvanced, Role::Helpdesk];
-/// Most rows outside the scope that one read skips. Writes to the database wait during the read.
-const HIDDEN_ROWS_MAX: usize = 100_000;
-/// Smallest page size once a read has met rows outside the scope.
-const PAGE: usize = 256;
 
 /// The names of groups, in lower case. An empty set means no limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,7 +135,7 @@ impl Source {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn members<R: Rows>(&self, rows: &R) -> Result<Members, StateError> {
+    pub fn members(&self, rows: &dyn Rows) -> Result<Members, StateError> {
         let scope = self.scope(rows)?;
         Ok(if scope.is_limited() {
             let policy = latest::Policy::in_force(rows)?;
@@ -148,7 +146,7 @@ impl Source {
     }
 
     /// The scope of the caller. A profile that is missing from this state may access no computer.
-    pub(crate) fn scope<R: Rows>(&self, rows: &R) -> Result<Scope, StateError> {
+    pub fn scope(&self, rows: &dyn Rows) -> Result<Scope, StateError> {
         Ok(match &self.credential {
             Credential::Profile(profile) => ProfileRecord::read(rows, *profile)?
                 .map_or_else(|| Scope::stated(Some("")), |profile| profile.groups),
@@ -218,7 +216,7 @@ impl Members {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn has<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+    pub fn has(&self, rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
         if !self.is_limited() {
             return Ok(true);
         }
@@ -237,54 +235,44 @@ impl Members {
     }
 
     /// A view of the state that contains no other computers.
-    pub fn over<'a, R: Rows>(&'a self, rows: &'a R) -> ScopedRows<'a, R> {
+    pub fn over<'a>(&'a self, rows: &'a dyn Rows) -> ScopedRows<'a> {
         ScopedRows { members: self, unfiltered: rows }
     }
 }
 
-/// A view of the state without the rows that [belong to](Row::machine) computers outside a scope.
-pub struct ScopedRows<'a, S> {
+/// A view of the state without the rows that [belong to](crate::state::Row::machine) computers outside a scope.
+pub struct ScopedRows<'a> {
     members: &'a Members,
-    unfiltered: &'a S,
+    unfiltered: &'a dyn Rows,
 }
 
-impl<S: Rows> ScopedRows<'_, S> {
-    fn shows(&self, row: &impl Row) -> Result<bool, StateError> {
-        row.machine().map_or(Ok(true), |machine| self.members.has(self.unfiltered, machine))
+impl Visibility for ScopedRows<'_> {
+    fn shows(&self, machine: &MachineId) -> Result<bool, StateError> {
+        let is_in_outer_scope = self.unfiltered.scope().map_or(Ok(true), |outer| outer.shows(machine))?;
+        Ok(is_in_outer_scope && self.members.has(self.unfiltered, machine)?)
     }
 }
 
-impl<S: Rows> Rows for ScopedRows<'_, S> {
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        let Some(row) = self.unfiltered.row(key)? else { return Ok(None) };
-        Ok(self.shows(&row)?.then_some(row))
+impl Rows for ScopedRows<'_> {
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        self.unfiltered.value(table, key)
     }
 
-    fn rows_of_all<R: Row>(&self, after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        self.unfiltered.rows_of_all(after, limit)
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        self.unfiltered.values(table, prefix, after, limit)
     }
 
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        if !self.members.is_limited() {
-            return self.unfiltered.rows(prefix, after, limit);
-        }
-        let (mut shown, mut hidden, mut after) = (Vec::new(), 0, after.map(<[u8]>::to_vec));
-        while shown.len() < limit {
-            let size = if hidden == 0 { limit } else { limit.max(PAGE) };
-            let page: Vec<R> = self.unfiltered.rows(prefix, after.as_deref(), size)?;
-            let is_last = page.len() < size;
-            after = page.last().map(Row::key);
-            for row in page {
-                if self.shows(&row)? { shown.push(row) } else { hidden += 1 }
-            }
-            if is_last {
-                break;
-            }
-            if hidden > HIDDEN_ROWS_MAX {
-                return Err(StateError("this list is too long for a role that is limited to groups".into()));
-            }
-        }
-        shown.truncate(limit);
-        Ok(shown)
+    fn cache(&self) -> Option<&Cache> {
+        self.unfiltered.cache()
+    }
+
+    fn scope(&self) -> Option<&dyn Visibility> {
+        if self.members.is_limited() { Some(self) } else { self.unfiltered.scope() }
     }
 }

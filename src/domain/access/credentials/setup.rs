@@ -9,7 +9,7 @@ use strongroom_values::tally::HOUR_MS;
 use super::invitations::{INVITATIONS_MAX, InvitationRecord, Invitee, PROFILES_MAX, ProfileRecord};
 use crate::cluster::ClusterRecord;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The roles of the profile that `setup` creates, in the order in which a profile stores them.
 const ROLES_OF_SETUP: [Role; 4] = [Role::Officer, Role::Auditor, Role::Operator, Role::Importer];
@@ -22,7 +22,7 @@ const SETUP_REDEEMS_MS: u64 = 30_000;
 const SETUP_TAKES_MS: u64 = 10 * 60_000;
 
 /// The profiles that `setup` has created and that nobody has revoked.
-pub fn profiles_of_setup<R: Rows>(rows: &R) -> Result<Vec<ProfileRecord>, StateError> {
+pub fn profiles_of_setup(rows: &dyn Rows) -> Result<Vec<ProfileRecord>, StateError> {
     let mut found = Vec::new();
     for profile in rows.rows(&[], None, PROFILES_MAX)? {
         if is_left_by_setup(rows, &profile)? {
@@ -34,7 +34,7 @@ pub fn profiles_of_setup<R: Rows>(rows: &R) -> Result<Vec<ProfileRecord>, StateE
 
 /// Whether `setup` created `profile`: it is the first profile of a new or restored cluster, a node invited it, and the
 /// invitation had the lifetime that `setup` uses or was redeemed at once.
-pub(crate) fn is_left_by_setup<R: Rows>(rows: &R, profile: &ProfileRecord) -> Result<bool, StateError> {
+pub(crate) fn is_left_by_setup(rows: &dyn Rows, profile: &ProfileRecord) -> Result<bool, StateError> {
     if profile.invited_by.role != Role::Node
         || !profile.roles.iter().all(|role| ROLES_OF_SETUP.contains(role))
     {

@@ -42,7 +42,7 @@ use crate::machines::MachineRecord;
 use crate::policy::document::{Policy, RevealLimits};
 use crate::policy::{self, Operation, allows, must_name_user};
 use crate::state::features::FeatureLevel;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// How long a repeated request shows its key again without a new audit record, in milliseconds.
 pub const REPEAT_MAX_MS: u64 = 10 * 60 * 1_000;
@@ -137,12 +137,7 @@ impl RepeatLimit {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn allows<R: Rows>(
-        &self,
-        rows: &R,
-        asked: &RevealRequest<'_>,
-        index: u64,
-    ) -> Result<bool, StateError> {
+    pub fn allows(&self, rows: &dyn Rows, asked: &RevealRequest<'_>, index: u64) -> Result<bool, StateError> {
         if !self.covers(asked.at, policy::lookup::policy_version(rows)?)
             || KeySources::read(rows, asked.key_id)?.refiled_at > index
         {
@@ -172,8 +167,8 @@ impl RevealRequest<'_> {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn assigned_since<R: Rows>(
-    rows: &R,
+pub fn assigned_since(
+    rows: &dyn Rows,
     policy: &Policy,
     key: &KeyRecord,
     user: &UserName,
@@ -192,8 +187,8 @@ pub fn assigned_since<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn cause_for<R: Rows>(
-    rows: &R,
+pub fn cause_for(
+    rows: &dyn Rows,
     policy: &Policy,
     key: &KeyRecord,
     user: &UserName,
@@ -213,8 +208,8 @@ pub fn cause_for<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails or the computer of a key is missing.
-pub fn judge<R: Rows>(
-    rows: &R,
+pub fn judge(
+    rows: &dyn Rows,
     grounds: &RevealGrounds<'_>,
     asked: &RevealRequest<'_>,
 ) -> Result<(Disclosure, Option<Denial>), StateError> {
@@ -225,8 +220,8 @@ pub fn judge<R: Rows>(
 
 /// Like [`judge`]. If `is_escalated`, a denial that an approver can overrule becomes [`Disclosure::NeedsApproval`],
 /// which is returned together with that denial.
-pub(crate) fn judge_or_escalate<R: Rows>(
-    rows: &R,
+pub(crate) fn judge_or_escalate(
+    rows: &dyn Rows,
     grounds: &RevealGrounds<'_>,
     asked: &RevealRequest<'_>,
     is_escalated: bool,
@@ -313,7 +308,7 @@ pub(crate) fn judge_or_escalate<R: Rows>(
 }
 
 /// The denial for a key that opens a computer outside `members`.
-fn check_scope<R: Rows>(rows: &R, members: &Members, key: &KeyRecord) -> Result<Option<Denial>, StateError> {
+fn check_scope(rows: &dyn Rows, members: &Members, key: &KeyRecord) -> Result<Option<Denial>, StateError> {
     if !members.is_limited() {
         return Ok(None);
     }
@@ -334,7 +329,7 @@ impl Members {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn may_decide<R: Rows>(&self, rows: &R, key: KeyId) -> Result<bool, StateError> {
+    pub fn may_decide(&self, rows: &dyn Rows, key: KeyId) -> Result<bool, StateError> {
         if !self.is_limited() {
             return Ok(true);
         }
@@ -342,7 +337,7 @@ impl Members {
     }
 }
 
-fn has_removed_user<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<bool, StateError> {
+fn has_removed_user(rows: &dyn Rows, machine: &MachineRecord) -> Result<bool, StateError> {
     let access = lookup::access(rows, &machine.id)?;
     Ok(!legacy::RIGHTS_BY_NAME.holds(rows)?
         && access.is_some_and(|access| {

@@ -16,7 +16,7 @@ use crate::machines::MachineRecord;
 use crate::policy;
 use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, StateError, features};
+use crate::state::{Rows, RowsExt as _, StateError, features};
 
 /// Most grants that are remembered.
 pub(crate) const GRANTS_MAX: usize = 64;
@@ -46,7 +46,7 @@ impl AddedRow for Wave {
 
 impl Wave {
     /// The cluster's row, or an empty one.
-    pub fn of<R: Rows>(rows: &R) -> Result<Self, StateError> {
+    pub fn of(rows: &dyn Rows) -> Result<Self, StateError> {
         Ok(Self::read(rows, ONLY_ROW)?.unwrap_or_default())
     }
 
@@ -63,8 +63,8 @@ impl Wave {
 
 /// How many computers in the next batch after `after` are due for a rotation, and where to continue if there may be
 /// more.
-pub fn count_rotations<R: Rows>(
-    rows: &R,
+pub fn count_rotations(
+    rows: &dyn Rows,
     after: Option<&MachineId>,
 ) -> Result<(u64, Option<MachineId>), StateError> {
     let after = after.map(MachineId::row_key);
@@ -74,7 +74,7 @@ pub fn count_rotations<R: Rows>(
 }
 
 /// One sentence for each reveal limit that is reached at the time `at`. The sentences name no person.
-pub fn limits_reached<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<String>, StateError> {
+pub fn limits_reached(rows: &dyn Rows, at: Timestamp) -> Result<Vec<String>, StateError> {
     let (policy, is_controlled) = (policy::in_force(rows)?, approvals::is_on(rows)?);
     let level = features::feature_level(rows)?;
     let reached = |person, cluster| {

@@ -26,11 +26,12 @@ impl ComputerFacts {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds for all functions below.
-    pub fn read<R: Rows>(rows: &R, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
         Self::of(rows, Computer::read(rows, machine, at)?)
     }
 
-    pub(crate) fn of<R: Rows>(rows: &R, computer: Computer) -> Result<Self, StateError> {
+    /// The facts of a computer that has been read already.
+    pub fn of(rows: &dyn Rows, computer: Computer) -> Result<Self, StateError> {
         let mut facts = Self { level: feature_level(rows)?, ..Self::of_level_12(computer) };
         let computer = &facts.computer;
         if computer.is_level_12 {
@@ -62,9 +63,9 @@ impl ComputerFacts {
     }
 
     /// Why the person with these `names` does or does not get `key`.
-    pub fn cause<R: Rows>(
+    pub fn cause(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         names: &UserNames,
         key: &MachineKeyState,
     ) -> Result<Cause, StateError> {
@@ -77,9 +78,9 @@ impl ComputerFacts {
     }
 
     /// The assignments that give `key` to the person with these `names`.
-    pub fn grants<R: Rows>(
+    pub fn grants(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         names: &UserNames,
         key: &MachineKeyState,
     ) -> Result<Vec<&Assignment>, StateError> {
@@ -91,7 +92,7 @@ impl ComputerFacts {
     }
 
     /// The assignments that give `key` to their users.
-    pub fn holders<R: Rows>(&self, rows: &R, key: &MachineKeyState) -> Result<Vec<&Assignment>, StateError> {
+    pub fn holders(&self, rows: &dyn Rows, key: &MachineKeyState) -> Result<Vec<&Assignment>, StateError> {
         let (key, mut holders) = (KeyFacts::read(rows, self, key)?, Vec::new());
         for assignment in self.current() {
             // A device reports all names of its user. Only an importer's single name needs the person's other ones.
@@ -110,8 +111,8 @@ impl ComputerFacts {
 
 impl PersonFacts {
     /// The person with these `names`, who has these `assignments` on `computer`.
-    fn read<R: Rows>(
-        rows: &R,
+    fn read(
+        rows: &dyn Rows,
         computer: &Computer,
         names: UserNames,
         assignments: &[&Assignment],
@@ -153,7 +154,7 @@ impl<'a> KeyFacts<'a> {
         }
     }
 
-    fn read<R: Rows>(rows: &R, computer: &Computer, known: &'a MachineKeyState) -> Result<Self, StateError> {
+    fn read(rows: &dyn Rows, computer: &Computer, known: &'a MachineKeyState) -> Result<Self, StateError> {
         let key = &known.key;
         let source_date = keys::lookup::origin(rows, key.id)?.map(|origin| origin.made_at);
         Ok(Self {
@@ -166,9 +167,9 @@ impl<'a> KeyFacts<'a> {
     }
 
     /// Adds what the imports say about the key, whose past is `past`.
-    fn with_imports<R: Rows>(
+    fn with_imports(
         mut self,
-        rows: &R,
+        rows: &dyn Rows,
         computer: &Computer,
         past: KeyPast,
     ) -> Result<Self, StateError> {
@@ -200,9 +201,9 @@ impl<'a> KeyFacts<'a> {
 impl Computer {
     /// Whether Entra's devices or a lost undo would keep `key` from the user of `assignment`, if the key had this `past`. An import asks
     /// this before it stores a fact.
-    pub(crate) fn is_of_other_device<R: Rows>(
+    pub(crate) fn is_of_other_device(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         assignment: &Assignment,
         (key, past): (&KeyRecord, &KeyPast),
     ) -> Result<bool, StateError> {
@@ -212,7 +213,7 @@ impl Computer {
     }
 
     /// If a reinstalled system has sent `key`, when its first key was made.
-    fn reinstalled_at<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<Option<Timestamp>, StateError> {
+    fn reinstalled_at(&self, rows: &dyn Rows, key: &KeyRecord) -> Result<Option<Timestamp>, StateError> {
         let later = self.senders(key.id).find(|sender| sender.began_at.is_some());
         let Some(first) = later.and_then(|later| self.device(later.device?)?.proved.first()) else {
             return Ok(None);
@@ -222,9 +223,9 @@ impl Computer {
 
     /// The time of a lost undo that will end the imported `assignment` once it is repeated. A salvage cannot find every such end, because
     /// an undo leaves no trace of an earlier owner's return. So this tries the undos on a copy.
-    fn end_by_lost_undo<R: Rows>(
+    fn end_by_lost_undo(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         assignment: &Assignment,
     ) -> Result<Option<Timestamp>, StateError> {
         let mut undone = Vec::new();

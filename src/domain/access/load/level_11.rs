@@ -18,7 +18,7 @@ use crate::state::{Rows, StateError};
 /// The time that older releases gave to users who were imported from a table of computers.
 const NEVER_SEEN: Timestamp = Timestamp(0);
 
-pub(super) fn convert<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<MachineAccess, StateError> {
+pub(super) fn convert(rows: &dyn Rows, machine: &MachineRecord) -> Result<MachineAccess, StateError> {
     let mut access = MachineAccess::none(machine.id.clone());
     let reported = lookup::compliance(rows, &machine.id)?;
     if let Some(imported) = lookup::inventory(rows, &machine.id)? {

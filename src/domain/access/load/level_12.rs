@@ -25,10 +25,10 @@ use crate::machines::lookup;
 use crate::machines::reported::VolumeReport;
 use crate::state::features::FeatureLevelRecord;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 impl Computer {
-    pub(super) fn infer_usage<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+    pub(super) fn infer_usage(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         let has_users_without_device =
             self.assignments.iter().any(|assignment| assignment.source == AssignedBy::Device(None));
         let devices = self.devices.iter().map(|device| Some(device.id));
@@ -66,7 +66,7 @@ impl Computer {
     }
 
     /// Closes the keys of earlier owners that level 12 missed, because a list without dates was imported before them.
-    pub(super) fn infer_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+    pub(super) fn infer_closed_keys(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         let changes = self.changes_only_in_statements();
         let Some(last) = self.imports.last().filter(|_| !changes.is_empty()) else { return Ok(()) };
         if last.at <= rows.required::<FeatureLevelRecord>(ONLY_ROW)?.raised_at {
@@ -82,7 +82,7 @@ impl Computer {
     /// Repairs an erasure made at level 12, which removed the users from the erased person's rows and from all earlier
     /// rows. A row with an older key could then bring its owner back. This stores the newest of those rows again,
     /// without a name, and ends the assignments of such owners. Returns whether it has stored a row.
-    pub(crate) fn infer_erased_row<R: Rows>(&mut self, rows: &R, now: Timestamp) -> Result<bool, StateError> {
+    pub(crate) fn infer_erased_row(&mut self, rows: &dyn Rows, now: Timestamp) -> Result<bool, StateError> {
         let (placeholders, others): (Vec<_>, Vec<_>) =
             self.imports.iter().partition(|row| row.import == FORGOTTEN);
         // The erasure kept two times. Only one that is the date of a key can outdate a row; a sign-in time cannot.
@@ -112,9 +112,9 @@ impl Computer {
 
     /// At level 12, the users of a trusted device got every key that it listed, whoever had sent the key. So those keys
     /// count as proved by it. The key of a drive that it reported as locked stays with the earlier users.
-    fn infer_listed_keys<R: Rows>(
+    fn infer_listed_keys(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         id: DeviceId,
         volumes: &[VolumeReport],
         raised_at: Timestamp,
@@ -157,7 +157,7 @@ impl Computer {
 
     /// Infers which devices are revoked, and which have a computer certificate. Level 12 kept only the newest enrolment
     /// of a name, and revoked the earlier ones.
-    fn infer_enrolments<R: Rows>(&mut self, rows: &R, raised_at: Timestamp) -> Result<(), StateError> {
+    fn infer_enrolments(&mut self, rows: &dyn Rows, raised_at: Timestamp) -> Result<(), StateError> {
         let mut enrolled = devices_of(rows, &self.machine)?;
         enrolled.retain(|record| record.enrolled_at < raised_at);
         for device in self.released.devices.iter().filter(|device| !device.is_fleet()) {

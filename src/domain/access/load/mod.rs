@@ -26,7 +26,7 @@ impl MachineAccess {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<R: Rows>(rows: &R, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
         Ok(Computer::read(rows, machine, at)?.released)
     }
 }
@@ -36,14 +36,14 @@ impl Computer {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds for all functions below.
-    pub fn read<R: Rows>(rows: &R, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
         let usage = Usage::read(rows, &machine.id.row_key())?;
         Self::from_stored(rows, (lookup::access(rows, &machine.id)?, usage), machine, at)
     }
 
     /// As [`Computer::read`], for a caller that has read the rows.
-    pub(crate) fn from_stored<R: Rows>(
-        rows: &R,
+    pub(crate) fn from_stored(
+        rows: &dyn Rows,
         (access, usage): (Option<MachineAccess>, Option<Usage>),
         machine: &MachineRecord,
         at: Timestamp,
@@ -57,13 +57,13 @@ impl Computer {
     }
 
     /// A computer about which nothing is known.
-    pub(crate) fn none<R: Rows>(rows: &R, machine: MachineId) -> Result<Self, StateError> {
+    pub(crate) fn none(rows: &dyn Rows, machine: MachineId) -> Result<Self, StateError> {
         Self::of(rows, MachineAccess::none(machine), None)
     }
 
     /// The computer with these rows as they are: no assignment is marked as expired.
-    pub(crate) fn of<R: Rows>(
-        rows: &R,
+    pub(crate) fn of(
+        rows: &dyn Rows,
         access: MachineAccess,
         usage: Option<Usage>,
     ) -> Result<Self, StateError> {

@@ -13,12 +13,12 @@ use crate::access::records::usage::Usage;
 use crate::keys::rotation::first_keys_of;
 use crate::machines;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 impl MachineLabel {
     /// This label, with the leading zeros that a spreadsheet has dropped from its serial number. Otherwise `12345`
     /// would create a second computer beside the one with `0012345`.
-    pub fn with_lost_zeros<R: Rows>(self, rows: &R) -> Result<Self, StateError> {
+    pub fn with_lost_zeros(self, rows: &dyn Rows) -> Result<Self, StateError> {
         let is_number = |serial: &&MachineId| serial.as_str().bytes().all(|byte| byte.is_ascii_digit());
         let Some(stated) = self.serial.as_ref().filter(is_number) else { return Ok(self) };
         let id = resolve(rows, &self.machine, &self.domain)?.id();
@@ -34,7 +34,7 @@ impl MachineLabel {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn place<R: Rows>(&self, rows: &R) -> Result<NamedMachine, StateError> {
+    pub fn place(&self, rows: &dyn Rows) -> Result<NamedMachine, StateError> {
         let named = resolve(rows, &self.machine, &self.domain)?;
         let Some(serial) = &self.serial else { return Ok(named) };
         let is_new = matches!(named, NamedMachine::New(_));
@@ -68,7 +68,7 @@ impl MachineLabel {
     ///
     /// The name must mean no other computer, except an empty record that an import created before the device reported
     /// its new name.
-    pub(crate) fn renamed_machine<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
+    pub(crate) fn renamed_machine(&self, rows: &dyn Rows) -> Result<Option<MachineId>, StateError> {
         let (host, domain) = self.machine.parts();
         let domain = if domain.is_empty() { &self.domain } else { domain };
         let reported: Vec<MachineName> = rows.rows(&MachineName::prefix(host, true), None, CALLED_MAX)?;
@@ -95,7 +95,7 @@ impl MachineLabel {
     }
 
     /// Whether the label's name means no computer, or only an empty second record of the computer `renamed`.
-    fn is_name_free<R: Rows>(&self, rows: &R, renamed: &MachineId) -> Result<bool, StateError> {
+    fn is_name_free(&self, rows: &dyn Rows, renamed: &MachineId) -> Result<bool, StateError> {
         let id = resolve(rows, &self.machine, &self.domain)?.id();
         let serial = lookup::access(rows, &id)?.and_then(|access| access.serial);
         Ok(id != *renamed

@@ -8,17 +8,17 @@ use crate::access::computer::Computer;
 use crate::access::records::usage::Usage;
 use crate::keys::lookup;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Whether `machine` waits for a lost rename to be repeated, or for an officer's review.
-pub(crate) fn is_in_doubt<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+pub fn is_in_doubt(rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
     Ok(Usage::read(rows, &machine.row_key())?.is_some_and(|usage| usage.renames.in_doubt_since().is_some()))
 }
 
 /// Whether renaming `machine` could take another computer's keys or users along. If so, only an officer may rename it
 /// to `to`.
-pub(crate) fn rename_may_mix_computers<R: Rows>(
-    rows: &R,
+pub(crate) fn rename_may_mix_computers(
+    rows: &dyn Rows,
     machine: &MachineId,
     to: &MachineId,
 ) -> Result<bool, StateError> {

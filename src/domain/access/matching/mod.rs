@@ -10,7 +10,7 @@
 //! | `stated_users` | whether the users in a row are left out before it is committed |
 
 pub(crate) mod labels;
-pub(crate) mod mixed_records;
-pub(crate) mod sources;
+pub mod mixed_records;
+pub mod sources;
 pub(crate) mod split_records;
 pub(crate) mod stated_users;

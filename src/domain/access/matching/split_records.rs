@@ -12,7 +12,7 @@ use crate::access::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, res
 use crate::access::records::lookup::access;
 use crate::keys::rotation::first_keys_of;
 use crate::machines::lookup::compliance;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most keys of the new record that are compared with the report.
 const COMPARED_KEYS_MAX: usize = 64;
@@ -31,7 +31,7 @@ impl SplitRecord {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn find<R: Rows>(rows: &R, id: &MachineId) -> Result<Option<Self>, StateError> {
+    pub fn find(rows: &dyn Rows, id: &MachineId) -> Result<Option<Self>, StateError> {
         match Self::with_old(rows, id)? {
             None => Self::with_new(rows, id),
             found => Ok(found),
@@ -39,7 +39,7 @@ impl SplitRecord {
     }
 
     /// The pair in which `new` is the record with the new name.
-    pub(crate) fn with_new<R: Rows>(rows: &R, new: &MachineId) -> Result<Option<Self>, StateError> {
+    pub(crate) fn with_new(rows: &dyn Rows, new: &MachineId) -> Result<Option<Self>, StateError> {
         for reported in
             rows.rows::<MachineName>(&MachineName::prefix(new.parts().0, true), None, CALLED_MAX)?
         {
@@ -50,7 +50,7 @@ impl SplitRecord {
         Ok(None)
     }
 
-    fn with_old<R: Rows>(rows: &R, old: &MachineId) -> Result<Option<Self>, StateError> {
+    fn with_old(rows: &dyn Rows, old: &MachineId) -> Result<Option<Self>, StateError> {
         let Some(report) = compliance(rows, old)?.map(|record| record.report) else { return Ok(None) };
         let name = MachineId::called(&report.name).ok();
         let Some(name) = name.filter(|name| !name.has_host_of(old)) else { return Ok(None) };

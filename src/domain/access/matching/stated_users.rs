@@ -24,16 +24,16 @@ impl StatedUsers {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds below.
-    pub fn read<R: Rows>(rows: &R) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows) -> Result<Self, StateError> {
         Ok(Self { rules: PreparedUserRules::in_force(rows)? })
     }
 
     /// Whether the `users` in the row with this `label` count. They do not if the policy's `users.never` lists all of
     /// them. Nor do they if local accounts would replace an imported domain user, because such accounts are usually
     /// names that have lost their domain. A row that `overrules` earlier imports may make that replacement.
-    pub fn count<R: Rows>(
+    pub fn count(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         label: &MachineLabel,
         users: &[UserName],
         overrules: bool,
@@ -53,7 +53,7 @@ impl StatedUsers {
             .any(|assignment| assignment.source.is_import() && !is_local(&assignment.user)))
     }
 
-    fn is_never_user<R: Rows>(&self, rows: &R, user: &UserName) -> Result<bool, StateError> {
+    fn is_never_user(&self, rows: &dyn Rows, user: &UserName) -> Result<bool, StateError> {
         if self.rules.never.is_empty() {
             return Ok(false);
         }

@@ -39,7 +39,7 @@ use crate::machines::{self, MachineRecord};
 use crate::policy::{self, Domains, Operation, allows};
 use crate::state::features::{self, FeatureLevel};
 use crate::state::rows::row;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most computers that a search for one name finds.
 pub const CALLED_MAX: usize = 64;
@@ -58,7 +58,7 @@ impl MachineAccess {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn all_names<R: Rows>(&self, rows: &R) -> Result<Vec<String>, StateError> {
+    pub fn all_names(&self, rows: &dyn Rows) -> Result<Vec<String>, StateError> {
         let id_names = names_of(rows, &self.machine)?.into_iter().map(String::from);
         let mut names: Vec<String> = Vec::new();
         for name in id_names.chain(self.names.iter().cloned()).chain(self.serial.clone().map(String::from)) {
@@ -140,7 +140,7 @@ pub fn domain_by<'a>(by: &'a Identity, stated: &'a str) -> &'a str {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails; the same holds for all functions below.
-pub fn resolve<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<NamedMachine, StateError> {
+pub fn resolve(rows: &dyn Rows, name: &MachineId, domain: &str) -> Result<NamedMachine, StateError> {
     let (host, name_domain) = name.parts();
     let domain = if name_domain.is_empty() { real_domain(domain) } else { name_domain };
     if (domain.is_empty() || !name_domain.is_empty()) && machines::lookup::is_known(rows, name)? {
@@ -151,7 +151,7 @@ pub fn resolve<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<Name
 
 /// The computer id for which a key of the computer `name` must be sealed. If the name adds a domain to a known
 /// computer, this is the name itself: apply must learn the domain, and then asks for the key to be sealed again.
-pub fn sealed_for<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<MachineId, StateError> {
+pub fn sealed_for(rows: &dyn Rows, name: &MachineId, domain: &str) -> Result<MachineId, StateError> {
     Ok(match resolve(rows, name, domain)? {
         NamedMachine::OfNewDomain(_) if domain.is_empty() => name.clone(),
         machine => machine.id(),
@@ -160,7 +160,7 @@ pub fn sealed_for<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<M
 
 /// Another record of the computer `id`, if an older release stored the computer twice under two names. Of two such
 /// records, the one whose id sorts first counts as the original, and gets `None`.
-pub fn duplicate_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineId>, StateError> {
+pub fn duplicate_of(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineId>, StateError> {
     let mut others = machines_of_host(rows, id.parts().0)?;
     // A computer that was found only because this name is its serial number is a different computer.
     others.retain(|other| other != id && other.has_host_of(id));
@@ -176,8 +176,8 @@ pub fn duplicate_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineI
 }
 
 /// The computer that `name` means. `candidates` are the computers with the same host name.
-fn choose_among<S: Rows>(
-    rows: &S,
+fn choose_among(
+    rows: &dyn Rows,
     name: &MachineId,
     domain: &str,
     candidates: &[MachineId],
@@ -228,7 +228,7 @@ fn choose_among<S: Rows>(
 
 /// Sorts computers with the same host name, the oldest first. Also returns whether the first is known to be older than
 /// all others.
-fn oldest_first<S: Rows>(rows: &S, candidates: &[MachineId]) -> Result<(Vec<MachineId>, bool), StateError> {
+fn oldest_first(rows: &dyn Rows, candidates: &[MachineId]) -> Result<(Vec<MachineId>, bool), StateError> {
     if candidates.len() < 2 {
         return Ok((candidates.to_vec(), true));
     }
@@ -242,7 +242,7 @@ fn oldest_first<S: Rows>(rows: &S, candidates: &[MachineId]) -> Result<(Vec<Mach
 }
 
 /// The computers that a search for `name` finds, the likeliest first; at most [`CALLED_MAX`].
-pub fn find_by_name<S: Rows>(rows: &S, name: &MachineId) -> Result<Vec<MachineId>, StateError> {
+pub fn find_by_name(rows: &dyn Rows, name: &MachineId) -> Result<Vec<MachineId>, StateError> {
     let (host, domain) = name.parts();
     let mut found: Vec<MachineId> = Vec::new();
     match resolve(rows, name, "")? {
@@ -269,8 +269,8 @@ pub fn find_by_name<S: Rows>(rows: &S, name: &MachineId) -> Result<Vec<MachineId
 
 /// Whether `by` may request `operation` on `machine`. An agent may do so only for the computer that its certificate
 /// names, under any of that computer's names.
-pub fn speaks_for<S: Rows>(
-    rows: &S,
+pub fn speaks_for(
+    rows: &dyn Rows,
     by: &Identity,
     operation: Operation,
     machine: &MachineId,
@@ -301,7 +301,7 @@ pub fn speaks_for<S: Rows>(
 }
 
 /// The computers that `host` may resolve to, in any domain. Names that are only reported do not count.
-pub(crate) fn machines_of_host<S: Rows>(rows: &S, host: &str) -> Result<Vec<MachineId>, StateError> {
+pub(crate) fn machines_of_host(rows: &dyn Rows, host: &str) -> Result<Vec<MachineId>, StateError> {
     let named: Vec<MachineName> = rows.rows(&MachineName::prefix(host, false), None, CALLED_MAX)?;
     let mut ids: Vec<MachineId> = named.into_iter().map(|row| row.machine).collect();
     if let Some(id) = unindexed_id(&host.to_ascii_uppercase())
@@ -319,7 +319,7 @@ fn unindexed_id(host: &str) -> Option<MachineId> {
 }
 
 /// The domain of a computer; empty if none is known.
-pub fn domain_of<S: Rows>(rows: &S, id: &MachineId) -> Result<String, StateError> {
+pub fn domain_of(rows: &dyn Rows, id: &MachineId) -> Result<String, StateError> {
     let id_domain = id.parts().1;
     if !id_domain.is_empty() {
         return Ok(id_domain.to_owned());
@@ -333,20 +333,20 @@ pub fn domain_of<S: Rows>(rows: &S, id: &MachineId) -> Result<String, StateError
 }
 
 /// The names by which people may list a computer: its id, its host name with the domain, and the host name alone.
-pub fn names_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineId>, StateError> {
+pub fn names_of(rows: &dyn Rows, id: &MachineId) -> Result<Vec<MachineId>, StateError> {
     let host = MachineId::try_from(id.parts().0.to_owned()).ok();
     Ok([Some(id.clone()), with_domain(rows, id)?, host].into_iter().flatten().collect())
 }
 
 /// The host name of a computer with its domain; `None` if the domain is unknown.
-pub fn with_domain<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineId>, StateError> {
+pub fn with_domain(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineId>, StateError> {
     let domain = domain_of(rows, id)?;
     let name = format!("{}.{domain}", id.parts().0);
     Ok(MachineId::try_from(name).ok().filter(|_| !domain.is_empty()))
 }
 
 /// The index rows that find a computer under the names that its device and an import use.
-pub fn reported_names<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
+pub fn reported_names(rows: &dyn Rows, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
     let level = features::feature_level(rows)?;
     let reported = machines::lookup::compliance(rows, id)?.map(|record| record.report.name);
     let imported = machines::lookup::inventory(rows, id)?.map(|record| record.description.name);

@@ -15,7 +15,7 @@ impl PatternTargets {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read_without_reports<R: Rows>(rows: &R, machine: &MachineId) -> Result<Self, StateError> {
+    pub fn read_without_reports(rows: &dyn Rows, machine: &MachineId) -> Result<Self, StateError> {
         let (imported, access) =
             (machines::lookup::inventory(rows, machine)?, lookup::access(rows, machine)?);
         Ok(Self::without_reports(machine, imported.as_ref(), access.as_ref()))

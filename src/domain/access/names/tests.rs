@@ -4,7 +4,7 @@ use strongroom_values::inventory::Description;
 use super::*;
 use crate::machines::inventory::InventoryRecord;
 use crate::policy::PolicyRecord;
-use crate::state::State as _;
+use crate::state::StateExt as _;
 use crate::state::features::FeatureLevelRecord;
 use crate::state::memory::Memory;
 use crate::testing::identity;

@@ -17,7 +17,7 @@ use crate::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::machines::UserMachine;
 use crate::policy;
 use crate::state::growth::AddedRow;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most accounts in the mark of one person. A further account is recorded only once one of these is enabled.
 pub(crate) const ENDED_ACCOUNTS_MAX: usize = 8;
@@ -77,7 +77,7 @@ pub struct ImportedAccount {
 impl ImportedAccount {
     /// The people who may be this account, each with the first of its names that they hold. There can be several,
     /// because a sign-in or a table may have known only some of the account's names.
-    pub(crate) fn holders<R: Rows>(&self, rows: &R) -> Result<Vec<(&UserName, Person)>, StateError> {
+    pub(crate) fn holders(&self, rows: &dyn Rows) -> Result<Vec<(&UserName, Person)>, StateError> {
         let mut holders: Vec<(_, Person)> = Vec::new();
         for name in self.names.iter().take(STATED_NAMES_MAX) {
             let is_new = |holder: &Person| holders.iter().all(|(_, found)| found.id != holder.id);
@@ -89,7 +89,7 @@ impl ImportedAccount {
     }
 
     /// The people whose mark this row sets or clears: its holders, and those whom a salvage has marked in their place.
-    pub(crate) fn affected_people<R: Rows>(&self, rows: &R) -> Result<Vec<(UserName, Person)>, StateError> {
+    pub(crate) fn affected_people(&self, rows: &dyn Rows) -> Result<Vec<(UserName, Person)>, StateError> {
         let mut people =
             Vec::from_iter(self.holders(rows)?.into_iter().map(|(name, person)| (name.clone(), person)));
         let mut names = Vec::from_iter(self.names.iter().take(STATED_NAMES_MAX).cloned());
@@ -113,7 +113,7 @@ impl ImportedAccount {
     /// The account's names, in the order for linking, where the first name selects the person. For a row from a
     /// directory, a name that already has a holder, for example from a sign-in, is moved to the front. A table's order
     /// is kept.
-    pub(crate) fn names_for_linking<R: Rows>(&self, rows: &R) -> Result<Vec<UserName>, StateError> {
+    pub(crate) fn names_for_linking(&self, rows: &dyn Rows) -> Result<Vec<UserName>, StateError> {
         let mut names = self.names.clone();
         let first = self.holders(rows)?.into_iter().next().filter(|_| self.is_of_directory);
         if let Some(index) = first.and_then(|(held, _)| names.iter().position(|name| name == held)) {
@@ -206,8 +206,8 @@ pub struct EndedAccount {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn enabled_in<R: Rows>(
-    rows: &R,
+pub fn enabled_in(
+    rows: &dyn Rows,
     domain: &str,
     after: Option<&UserName>,
     now: Timestamp,
@@ -255,9 +255,9 @@ impl AccessFinder {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn would_lose_access<R: Rows>(
+    pub fn would_lose_access(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         account: &ImportedAccount,
     ) -> Result<bool, StateError> {
         if !account.status.has_ended() || account.names.iter().any(is_built_in) {
@@ -281,9 +281,9 @@ impl AccessFinder {
 
     /// One computer of the people with these `names`, or [`MachineId::none`] if they have only a sign-in or a profile.
     /// `None` if they have no access to lose.
-    pub(crate) fn of<R: Rows>(
+    pub(crate) fn of(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         names: &[UserName],
     ) -> Result<Option<MachineId>, StateError> {
         let (domains, mut linked_names, mut has_signed_in) =

@@ -16,7 +16,7 @@ use crate::access::credentials::latest::Credential;
 use crate::access::credentials::setup::profiles_of_setup;
 use crate::access::credentials::source::Subject;
 use crate::state::growth::AddedRow;
-use crate::state::{Row as _, Rows, State, StateError, Table};
+use crate::state::{Row as _, Rows, RowsExt as _, State, StateError, Table};
 
 /// The name of the profile that `setup` creates if it does not know who is running it.
 pub const UNNAMED_ADMINISTRATOR: &str = "admin";
@@ -55,13 +55,13 @@ impl Disabled {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds for all functions below.
-    pub fn of<R: Rows>(rows: &R, person: &Person) -> Result<Option<Self>, StateError> {
+    pub fn of(rows: &dyn Rows, person: &Person) -> Result<Option<Self>, StateError> {
         Self::read(rows, &person.key())
     }
 
     /// The mark of the first disabled person who holds any of `names`.
-    pub fn of_names<'a, R: Rows>(
-        rows: &R,
+    pub fn of_names<'a>(
+        rows: &dyn Rows,
         names: impl IntoIterator<Item = &'a UserName>,
     ) -> Result<Option<Self>, StateError> {
         let mut checked: Vec<UserName> = Vec::new();
@@ -102,7 +102,7 @@ impl AddedRow for FormerHolder {
 
 impl FormerHolder {
     /// The former holder of the name of `by`.
-    pub fn of<R: Rows>(rows: &R, by: &Identity) -> Result<Option<Self>, StateError> {
+    pub fn of(rows: &dyn Rows, by: &Identity) -> Result<Option<Self>, StateError> {
         if !is_human_role(by.role) {
             return Ok(None);
         }
@@ -133,12 +133,12 @@ impl FormerHolder {
     }
 
     /// Whether the state has no row for `digest`, or only one with an earlier `until`.
-    pub(crate) fn is_news<R: Rows>(&self, rows: &R, digest: RequestId) -> Result<bool, StateError> {
+    pub(crate) fn is_news(&self, rows: &dyn Rows, digest: RequestId) -> Result<bool, StateError> {
         Ok(Self::read(rows, &digest.row_key())?.is_none_or(|stored| stored.until < self.until))
     }
 
     /// Stores the row unless the state has one that is at least as late. Returns whether it was stored.
-    pub(crate) fn note<S: State>(&self, state: &mut S, digest: RequestId) -> Result<bool, StateError> {
+    pub(crate) fn note(&self, state: &mut dyn State, digest: RequestId) -> Result<bool, StateError> {
         let is_news = self.is_news(state, digest)?;
         if is_news {
             self.clone().put(state, &digest.row_key());
@@ -147,8 +147,8 @@ impl FormerHolder {
     }
 
     /// Up to `limit` former holders with their digests, starting after the digest `after`.
-    pub(crate) fn page<R: Rows>(
-        rows: &R,
+    pub(crate) fn page(
+        rows: &dyn Rows,
         after: Option<RequestId>,
         limit: usize,
     ) -> Result<Vec<(RequestId, Self)>, StateError> {
@@ -164,7 +164,7 @@ fn is_human_role(role: Role) -> bool {
 }
 
 /// Whether the caller `by` is blocked as a disabled person.
-pub fn blocks_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -> Result<bool, StateError> {
+pub fn blocks_caller(rows: &dyn Rows, by: &Identity, credential: &Credential) -> Result<bool, StateError> {
     match credential {
         Credential::Account { subject, .. } => return blocks_sign_in(rows, subject, &[]),
         Credential::Device(_) | Credential::ServiceToken => return Ok(false),
@@ -183,7 +183,7 @@ pub fn blocks_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) 
 }
 
 /// Whether the staff profiles with this `account` name are blocked.
-pub fn blocks_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+pub fn blocks_staff(rows: &dyn Rows, account: &str) -> Result<bool, StateError> {
     Ok(is_staff_disabled(rows, account)? && !is_default_admin(rows, account)?)
 }
 
@@ -192,13 +192,13 @@ pub fn blocks_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError
 /// Staff profiles and certificates have no domain, and keep their name after a rename. So any disabled account that has
 /// or had the name counts, unless an enabled account in another domain has it now. For example, disabling `CORP\kim`
 /// blocks the profile `kim`, unless `LAB\kim` is enabled. Domains are compared by SID.
-pub(crate) fn is_staff_disabled<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+pub(crate) fn is_staff_disabled(rows: &dyn Rows, account: &str) -> Result<bool, StateError> {
     has_ended_with(rows, account, Vec::new())
 }
 
 /// Like [`blocks_staff`], assuming that one more disabled person had that name and this `sid`.
-pub(crate) fn would_block_staff<R: Rows>(
-    rows: &R,
+pub(crate) fn would_block_staff(
+    rows: &dyn Rows,
     account: &str,
     sid: Option<&UserName>,
 ) -> Result<bool, StateError> {
@@ -211,8 +211,8 @@ fn domain_of(sid: &UserName) -> Option<String> {
 
 /// Like [`is_staff_disabled`], assuming further disabled accounts in `disabled_domains`. `None` is an unknown domain, for which
 /// no enabled account makes an exception.
-fn has_ended_with<R: Rows>(
-    rows: &R,
+fn has_ended_with(
+    rows: &dyn Rows,
     account: &str,
     mut disabled_domains: Vec<Option<String>>,
 ) -> Result<bool, StateError> {
@@ -237,7 +237,7 @@ fn has_ended_with<R: Rows>(
 
 /// Whether `account` is [`UNNAMED_ADMINISTRATOR`], and only profiles created by `setup` have that name. Many domains
 /// have an unrelated disabled account with the same name, which must not block those profiles.
-pub(super) fn is_default_admin<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+pub(super) fn is_default_admin(rows: &dyn Rows, account: &str) -> Result<bool, StateError> {
     if account != UNNAMED_ADMINISTRATOR {
         return Ok(false);
     }
@@ -257,7 +257,7 @@ pub(crate) fn is_built_in(sid: &UserName) -> bool {
 
 /// Whether the account `subject`, which signs in with these `names`, belongs to a disabled person. The names are
 /// checked too, because a first sign-in could otherwise take them away from the person who has the mark.
-pub fn blocks_sign_in<R: Rows>(rows: &R, subject: &Subject, names: &[UserName]) -> Result<bool, StateError> {
+pub fn blocks_sign_in(rows: &dyn Rows, subject: &Subject, names: &[UserName]) -> Result<bool, StateError> {
     let mut people = Vec::from_iter(Person::of_subject(rows, subject)?);
     for name in names {
         let holder = Person::named(rows, name)?;

@@ -30,7 +30,7 @@ use crate::access::records::assignments::Assignment;
 use crate::legacy;
 use crate::policy::Domains;
 use crate::state::rows::row;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most names of a person. Former ones are dropped first.
 pub const PERSON_NAMES_MAX: usize = 16;
@@ -110,7 +110,7 @@ impl UserNames {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds for all functions below.
-    pub fn of<R: Rows>(rows: &R, domains: &Domains, user: &UserName) -> Result<Self, StateError> {
+    pub fn of(rows: &dyn Rows, domains: &Domains, user: &UserName) -> Result<Self, StateError> {
         let mut names = match Person::named(rows, user)? {
             Some(person) => person.names.into_iter().map(|entry| (entry.name, entry.until)).collect(),
             None => vec![(user.clone(), None)],
@@ -133,7 +133,7 @@ impl UserNames {
     }
 
     /// Like [`UserNames::of`], with the domain aliases of the current policy.
-    pub fn in_force<R: Rows>(rows: &R, user: &UserName) -> Result<Self, StateError> {
+    pub fn in_force(rows: &dyn Rows, user: &UserName) -> Result<Self, StateError> {
         Self::of(rows, &crate::policy::in_force(rows)?.domains, user)
     }
 
@@ -168,17 +168,17 @@ impl UserNames {
 
 impl Person {
     /// The holder of `name`.
-    pub fn named<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Self>, StateError> {
+    pub fn named(rows: &dyn Rows, name: &UserName) -> Result<Option<Self>, StateError> {
         Self::indexed(rows, &name_key(name))
     }
 
     /// The person with this account.
-    pub fn of_subject<R: Rows>(rows: &R, subject: &Subject) -> Result<Option<Self>, StateError> {
+    pub fn of_subject(rows: &dyn Rows, subject: &Subject) -> Result<Option<Self>, StateError> {
         Self::indexed(rows, &subject_key(subject))
     }
 
     /// Whether anybody had signed in at the identity provider before the time `at`. Checks only a sample of accounts.
-    pub fn any_signed_in_before<R: Rows>(rows: &R, at: Timestamp) -> Result<bool, StateError> {
+    pub fn any_signed_in_before(rows: &dyn Rows, at: Timestamp) -> Result<bool, StateError> {
         const SAMPLE: usize = 100;
         for PersonIndex { person, .. } in rows.rows(SUBJECT_PREFIX.as_bytes(), None, SAMPLE)? {
             if rows.required::<Self>(person.0.as_bytes())?.binding.is_some_and(|binding| binding.at < at) {
@@ -189,11 +189,11 @@ impl Person {
     }
 
     /// The known names with this `account` name in any domain; at most [`PERSON_NAMES_MAX`].
-    pub fn names_like<R: Rows>(rows: &R, account: &str) -> Result<Vec<UserName>, StateError> {
+    pub fn names_like(rows: &dyn Rows, account: &str) -> Result<Vec<UserName>, StateError> {
         Self::first_names_like(rows, account, PERSON_NAMES_MAX)
     }
 
-    fn first_names_like<R: Rows>(rows: &R, account: &str, max: usize) -> Result<Vec<UserName>, StateError> {
+    fn first_names_like(rows: &dyn Rows, account: &str, max: usize) -> Result<Vec<UserName>, StateError> {
         let found: Vec<PersonIndex> = rows.rows(account_prefix(account).as_bytes(), None, max)?;
         let mut names = Vec::new();
         for PersonIndex { key, person } in found {
@@ -204,8 +204,8 @@ impl Person {
     }
 
     /// The next known name after `after` that begins with the domain SID `domain`, and its holder.
-    fn next_sid<R: Rows>(
-        rows: &R,
+    fn next_sid(
+        rows: &dyn Rows,
         domain: &str,
         after: Option<&UserName>,
     ) -> Result<Option<(UserName, Self)>, StateError> {
@@ -217,7 +217,7 @@ impl Person {
         Ok(name.map(|name| (name, person)))
     }
 
-    fn indexed<R: Rows>(rows: &R, key: &str) -> Result<Option<Self>, StateError> {
+    fn indexed(rows: &dyn Rows, key: &str) -> Result<Option<Self>, StateError> {
         let index: Option<PersonIndex> = rows.row(key.as_bytes())?;
         index.map(|index| rows.required(index.person.0.as_bytes())).transpose()
     }
@@ -232,8 +232,8 @@ impl Person {
     /// The people that a sign-in changes, in their new state. The account `subject` signs in as `name`, and the
     /// identity provider lists its other names in `claimed`. The person who signs in comes last, and is left out if
     /// unchanged. The inner error says that `name` belongs to another account.
-    pub fn after_sign_in<R: Rows>(
-        rows: &R,
+    pub fn after_sign_in(
+        rows: &dyn Rows,
         (subject, name, claimed): (&Subject, &UserName, &[UserName]),
         at: Timestamp,
     ) -> Result<Result<Vec<Self>, Refusal>, StateError> {
@@ -287,8 +287,8 @@ impl Person {
 
     /// The new state of the person whom a row of an imported table describes, if it changes. Also returns a refusal if
     /// a name belongs to another person. The row replaces earlier rows about this person.
-    pub fn after_import<R: Rows>(
-        rows: &R,
+    pub fn after_import(
+        rows: &dyn Rows,
         names: &[UserName],
         at: Timestamp,
     ) -> Result<(Option<Self>, Option<Refusal>), StateError> {
@@ -297,8 +297,8 @@ impl Person {
 
     /// Like [`Person::after_import`], for a row that may come with an `account` and its status. A disabled account
     /// keeps all its names, because leavers are often renamed while their computers still have the old name.
-    pub(crate) fn after_row<R: Rows>(
-        rows: &R,
+    pub(crate) fn after_row(
+        rows: &dyn Rows,
         names: &[UserName],
         account: Option<&ImportedAccount>,
         at: Timestamp,
@@ -355,7 +355,7 @@ impl Person {
 
     /// The person whom a valid row of a table describes: the holder of its SID, which survives a rename, or else the
     /// holder of its first name.
-    pub(crate) fn described_by<R: Rows>(rows: &R, names: &[UserName]) -> Result<Option<Self>, StateError> {
+    pub(crate) fn described_by(rows: &dyn Rows, names: &[UserName]) -> Result<Option<Self>, StateError> {
         let Some(first) = names.first().filter(|_| names.len() <= STATED_NAMES_MAX) else { return Ok(None) };
         let by_sid = names.iter().find(|name| name.is_sid()).map(|sid| Self::named(rows, sid)).transpose()?;
         by_sid.flatten().map_or_else(|| Self::named(rows, first), |person| Ok(Some(person)))

@@ -9,7 +9,7 @@ use super::accounts::ImportedAccount;
 use super::{NameSource, Person, is_in_domain_of};
 use crate::access::records::lookup;
 use crate::machines::UserMachine;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most computers of a new name that are searched for the old name.
 const COMPARED_MACHINES_MAX: usize = 16;
@@ -28,7 +28,7 @@ impl ImportedAccount {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn is_rename<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+    pub fn is_rename(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         let sid = self.sid().filter(|_| !self.is_of_directory && !self.status.has_ended());
         let Some(person) = sid.map(|sid| Person::named(rows, sid)).transpose()?.flatten() else {
             return Ok(false);
@@ -56,8 +56,8 @@ impl ImportedAccount {
 }
 
 /// Whether the name `new` has no computer yet, or has one that one of the `old` names has had too.
-fn is_unused_or_shares_computer<R: Rows>(
-    rows: &R,
+fn is_unused_or_shares_computer(
+    rows: &dyn Rows,
     old: &[UserName],
     new: &UserName,
 ) -> Result<bool, StateError> {

@@ -120,7 +120,7 @@ impl AssignedBy {
 
 impl Assignment {
     /// An assignment whose user was seen at `seen`.
-    pub(crate) fn new(user: UserName, source: AssignedBy, seen: Timestamp, rights_from: Timestamp) -> Self {
+    pub fn new(user: UserName, source: AssignedBy, seen: Timestamp, rights_from: Timestamp) -> Self {
         Self { user, source, first: seen, last: seen, rights_from, end: None, is_still_named: true }
     }
 

@@ -28,6 +28,6 @@ impl AddedRow for Control {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn is_on<R: Rows>(rows: &R) -> Result<bool, StateError> {
+pub fn is_on(rows: &dyn Rows) -> Result<bool, StateError> {
     Ok(Control::read(rows, ONLY_ROW)?.is_some_and(|control| control.is_on))
 }

@@ -72,14 +72,15 @@ impl MachineAccess {
     }
 
     /// The import of each statement about the computer.
-    pub(crate) fn named_by(&self) -> impl Iterator<Item = RequestId> {
+    pub fn named_by(&self) -> impl Iterator<Item = RequestId> {
         self.imports
             .iter()
             .filter(|statement| !statement.is_of_forgotten_person())
             .map(|statement| statement.import)
     }
 
-    pub(crate) fn has_forgotten_person(&self) -> bool {
+    /// Whether an import has named somebody whose names were erased since.
+    pub fn has_forgotten_person(&self) -> bool {
         self.imports.iter().any(ImportStatement::is_of_forgotten_person)
     }
 

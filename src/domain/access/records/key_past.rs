@@ -72,7 +72,7 @@ impl AddedRow for KeyPast {
 
 impl KeyPast {
     /// The added fields of `key`; empty if none are stored.
-    pub fn of<R: Rows>(rows: &R, key: KeyId) -> Result<Self, StateError> {
+    pub fn of(rows: &dyn Rows, key: KeyId) -> Result<Self, StateError> {
         Ok(Self::read(rows, &key.row_key())?.unwrap_or_default())
     }
 

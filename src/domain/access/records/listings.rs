@@ -25,7 +25,7 @@ use uuid::Uuid;
 use crate::keys::sources::CLAIMS_MAX;
 
 /// Most listings that a computer remembers.
-pub(crate) const LISTINGS_MAX: usize = 32;
+pub const LISTINGS_MAX: usize = 32;
 /// Most devices that a key remembers. A computer that joins Entra again sends the same key for its new device.
 pub(crate) const DEVICES_OF_KEY_MAX: usize = 4;
 
@@ -79,7 +79,8 @@ pub struct Stated<T> {
 }
 
 impl Listing {
-    pub(crate) fn new(device: Uuid, users: &[UserName], seen_at: Option<Timestamp>, tie: Tie) -> Self {
+    /// A listing of `device`. Only hashes of the `users` are kept.
+    pub fn new(device: Uuid, users: &[UserName], seen_at: Option<Timestamp>, tie: Tie) -> Self {
         Self { device, users: users.iter().map(user_hash).collect(), seen_at, tie }
     }
 

@@ -11,7 +11,7 @@ use crate::state::decision::Decision;
 use crate::state::features::FeatureLevelRecord;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, State, StateError};
 
 // The kinds of `Decision` row about a name.
 const RELEASED: u64 = 12;
@@ -44,33 +44,33 @@ impl NameDigest {
     }
 
     /// The last release of the name, unless the person was rehired after it.
-    pub(crate) fn released_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+    pub(crate) fn released_at(self, rows: &dyn Rows) -> Result<Option<Timestamp>, StateError> {
         let Some(Decision { at }) = Decision::read(rows, &self.0)? else { return Ok(None) };
         Ok((self.rehired_at(rows)? <= Some(at)).then_some(at))
     }
 
-    pub(crate) fn rehired_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+    pub(crate) fn rehired_at(self, rows: &dyn Rows) -> Result<Option<Timestamp>, StateError> {
         Ok(Decision::read(rows, &self.row_key(REHIRED))?.map(|decision| decision.at))
     }
 
     /// Ends the release of this name, because the same account is in use again.
-    pub(crate) fn note_rehired<S: State>(self, state: &mut S, at: Timestamp) {
+    pub(crate) fn note_rehired(self, state: &mut dyn State, at: Timestamp) {
         Decision { at }.put(state, &self.row_key(REHIRED));
     }
 
     /// Records that this user had a computer until the time `at`, and [may return](may_return).
-    pub(crate) fn note_former_user<S: State>(self, state: &mut S, at: Timestamp) -> Result<(), StateError> {
+    pub(crate) fn note_former_user(self, state: &mut dyn State, at: Timestamp) -> Result<(), StateError> {
         Decision::advance(state, &self.row_key(FORMER_USER), at).map(drop)
     }
 
-    pub(crate) fn erased_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+    pub(crate) fn erased_at(self, rows: &dyn Rows) -> Result<Option<Timestamp>, StateError> {
         Ok(Decision::read(rows, &self.row_key(ERASED))?.map(|decision| decision.at))
     }
 
     /// The first known release or erasure of any kind after the time `after`.
-    pub(crate) fn freed_after<R: Rows>(
+    pub(crate) fn freed_after(
         self,
-        rows: &R,
+        rows: &dyn Rows,
         after: Timestamp,
     ) -> Result<Option<Timestamp>, StateError> {
         Ok(Decision::list(rows, &self.row_key(FREED), Some(&self.freed_key(after)), 1)?
@@ -88,17 +88,17 @@ impl NameDigest {
 }
 
 /// The last release of `name`. Names that were released together have the same time.
-pub(crate) fn released_at<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Timestamp>, StateError> {
+pub fn released_at(rows: &dyn Rows, name: &UserName) -> Result<Option<Timestamp>, StateError> {
     NameDigest::of(name).released_at(rows)
 }
 
 /// A time since which every release is known to be stored: when the feature level was last raised.
-pub(crate) fn recorded_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
+pub fn recorded_since(rows: &dyn Rows) -> Result<Timestamp, StateError> {
     Ok(rows.row::<FeatureLevelRecord>(ONLY_ROW)?.map(|level| level.raised_at).unwrap_or_default())
 }
 
 /// Stores that `names` were released at the time `at`. Returns whether that changed anything.
-pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -> Result<bool, StateError> {
+pub(crate) fn note(state: &mut dyn State, names: &[UserName], at: Timestamp) -> Result<bool, StateError> {
     let mut has_changed = false;
     for name in names {
         has_changed |= Decision::advance(state, &row_key(RELEASED, name), at)?;
@@ -110,13 +110,13 @@ pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -
 }
 
 /// Stores that `names` lost their holder at the time `at`, even if their assignments stay.
-pub(crate) fn note_freed<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
+pub(crate) fn note_freed(state: &mut dyn State, names: &[UserName], at: Timestamp) {
     names.iter().for_each(|name| Decision { at }.put(state, &NameDigest::of(name).freed_key(at)));
 }
 
 /// Like [`note`], for a release at the time `at` that an upgrade or a salvage finds only `now`.
-pub(crate) fn note_late<S: State>(
-    state: &mut S,
+pub(crate) fn note_late(
+    state: &mut dyn State,
     names: &[UserName],
     at: Timestamp,
     (by, now): (FoundBy, Timestamp),
@@ -129,8 +129,8 @@ pub(crate) fn note_late<S: State>(
 }
 
 /// When a release of `name` was last [found late](note_late).
-pub(crate) fn found_at<R: Rows>(
-    rows: &R,
+pub(crate) fn found_at(
+    rows: &dyn Rows,
     by: FoundBy,
     name: &UserName,
 ) -> Result<Option<Timestamp>, StateError> {
@@ -141,8 +141,8 @@ pub(crate) fn found_at<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn may_return<'a, R: Rows>(
-    rows: &R,
+pub fn may_return<'a>(
+    rows: &dyn Rows,
     names: impl IntoIterator<Item = &'a UserName>,
 ) -> Result<bool, StateError> {
     for name in names.into_iter().map(NameDigest::of) {
@@ -156,7 +156,7 @@ pub fn may_return<'a, R: Rows>(
 }
 
 /// Erases the fact that `names` had computers before the time `at`. No salvage brings it back.
-pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
+pub(crate) fn forget(state: &mut dyn State, names: &[UserName], at: Timestamp) {
     note_freed(state, names, at);
     for name in names.iter().map(NameDigest::of) {
         Decision { at }.put(state, &name.row_key(ERASED));
@@ -166,8 +166,8 @@ pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName], at: Timestamp)
 
 /// Records the users who [may return](may_return), skipping the assignments that are unchanged from `before`. No index
 /// lists the user of an ended assignment, so an officer could not release such a name otherwise.
-pub(crate) fn note_former_users<S: State>(
-    state: &mut S,
+pub(crate) fn note_former_users(
+    state: &mut dyn State,
     assignments: &[Assignment],
     before: &[Assignment],
 ) -> Result<(), StateError> {

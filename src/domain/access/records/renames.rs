@@ -23,7 +23,7 @@ use super::machine_access::FORMER_IDS_MAX;
 use crate::keys::KEYS_PER_MACHINE_MAX;
 
 /// Most lost renames that one record keeps. With that many, only a review ends the doubt.
-pub(crate) const LOST_RENAMES_MAX: usize = 2 * FORMER_IDS_MAX;
+pub const LOST_RENAMES_MAX: usize = 2 * FORMER_IDS_MAX;
 /// Stands for the time at which a purged computer was first seen, which is unknown. It matches any computer that has
 /// had the id.
 pub(crate) const UNKNOWN_AGE: Timestamp = Timestamp(0);

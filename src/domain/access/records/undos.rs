@@ -12,11 +12,11 @@ use super::witnesses::SupportingImports;
 use crate::keys::sources::{ImportLog, KeySources};
 use crate::state::decision::Decision;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, State, StateError};
 
 impl SupportingImports {
     /// Whether at least one supporting import is left, and each of them has a lost undo.
-    pub(crate) fn await_undo<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+    pub(crate) fn await_undo(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         for import in self.all() {
             if lost_undo(rows, *import)?.is_none() {
                 return Ok(false);
@@ -31,7 +31,7 @@ impl SupportingImports {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn unit_awaits_undo<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+pub fn unit_awaits_undo(rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
     if !has_any_lost_undo(rows)? {
         return Ok(false);
     }
@@ -40,13 +40,13 @@ pub fn unit_awaits_undo<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, 
 }
 
 /// Whether `import` is still in effect. A lost undo does not count here.
-pub(crate) fn is_in_effect<R: Rows>(rows: &R, import: RequestId) -> Result<bool, StateError> {
+pub(crate) fn is_in_effect(rows: &dyn Rows, import: RequestId) -> Result<bool, StateError> {
     Ok(rows.shared::<ImportLog>(import.0.as_bytes())?.is_none_or(|log| log.undone_at.is_none()))
 }
 
 /// Those of `imports` that are undone. A lost undo does not count here.
-pub(crate) fn undone_among<'a, R: Rows>(
-    rows: &R,
+pub(crate) fn undone_among<'a>(
+    rows: &dyn Rows,
     imports: impl Iterator<Item = &'a RequestId>,
 ) -> Result<BTreeSet<RequestId>, StateError> {
     let mut undone = BTreeSet::new();
@@ -57,12 +57,12 @@ pub(crate) fn undone_among<'a, R: Rows>(
 }
 
 /// Whether the cluster has ever lost an undo. Most have not, which saves a look at each import.
-pub(crate) fn has_any_lost_undo<R: Rows>(rows: &R) -> Result<bool, StateError> {
+pub(crate) fn has_any_lost_undo(rows: &dyn Rows) -> Result<bool, StateError> {
     Ok(Decision::read(rows, &key_of_any_lost_undo())?.is_some())
 }
 
 /// `sources` without the claims of imports that have a lost undo.
-pub(crate) fn after_lost_undos<R: Rows>(rows: &R, mut sources: KeySources) -> Result<KeySources, StateError> {
+pub(crate) fn after_lost_undos(rows: &dyn Rows, mut sources: KeySources) -> Result<KeySources, StateError> {
     for claim in std::mem::take(&mut sources.claims) {
         if claim.import.map_or(Ok(None), |import| lost_undo(rows, import))?.is_none() {
             sources.claims.push(claim);
@@ -72,17 +72,17 @@ pub(crate) fn after_lost_undos<R: Rows>(rows: &R, mut sources: KeySources) -> Re
 }
 
 /// When `import` was undone, if a restore has lost that undo.
-pub(crate) fn lost_undo<R: Rows>(rows: &R, import: RequestId) -> Result<Option<Timestamp>, StateError> {
+pub(crate) fn lost_undo(rows: &dyn Rows, import: RequestId) -> Result<Option<Timestamp>, StateError> {
     Ok(Decision::read(rows, &key_of_lost_undo(import))?.map(|decision| decision.at))
 }
 
-pub(crate) fn note_lost_undo<S: State>(state: &mut S, import: RequestId, at: Timestamp) {
+pub(crate) fn note_lost_undo(state: &mut dyn State, import: RequestId, at: Timestamp) {
     Decision { at }.put(state, &key_of_lost_undo(import));
     Decision { at: Timestamp(0) }.put(state, &key_of_any_lost_undo());
 }
 
 /// Clears the mark of an import that runs again after its undo.
-pub(crate) fn forget_lost_undo<S: State>(state: &mut S, import: RequestId) -> Result<(), StateError> {
+pub(crate) fn forget_lost_undo(state: &mut dyn State, import: RequestId) -> Result<(), StateError> {
     if lost_undo(state, import)?.is_some() {
         Decision::delete(state, &key_of_lost_undo(import));
     }

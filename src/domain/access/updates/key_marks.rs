@@ -11,7 +11,7 @@ use crate::access::records::drives::ClosedKey;
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Usage;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most archived keys that are read for a computer's first report, or for a change of owner in an import.
 pub(super) const ARCHIVED_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;
@@ -56,7 +56,7 @@ impl MachineAccess {
 
     /// If more than [`KEYS_PER_MACHINE_MAX`] keys are closed, forgets those that have moved to another computer or are
     /// archived. Later owners still do not get an archived key.
-    pub(crate) fn bound_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+    pub(crate) fn bound_closed_keys(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         if self.closed_keys.len() > KEYS_PER_MACHINE_MAX {
             let index: Vec<MachineKey> =
                 rows.rows(&MachineKey::prefix(&self.machine), None, KEYS_PER_MACHINE_MAX)?;

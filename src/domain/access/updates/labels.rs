@@ -119,7 +119,7 @@ impl MachineAccess {
 
     /// Drops the names that exceed the limit, and returns those dropped from `names`. Names that the policy matches are
     /// dropped last, so that a device cannot leave a group by renaming itself many times.
-    pub(crate) fn bound_names(&mut self, policy: &Policy) -> Vec<String> {
+    pub fn bound_names(&mut self, policy: &Policy) -> Vec<String> {
         let patterns = PatternSet::new(policy.patterns());
         drop_excess_names(&mut self.claimed_names, &patterns);
         drop_excess_names(&mut self.names, &patterns)

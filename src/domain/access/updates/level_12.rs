@@ -160,9 +160,9 @@ impl MachineAccess {
     }
 
     /// Records that `device` has sent the secret of `key`, which is one of the escrowed `keys`.
-    pub(crate) fn note_resent_key_at_level_12<R: Rows>(
+    pub(crate) fn note_resent_key_at_level_12(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         device: Option<DeviceId>,
         key: &KeyRecord,
         keys: &[MachineKeyState],
@@ -199,9 +199,9 @@ impl MachineAccess {
     }
 
     /// Adds a device at its first call. `keys` are the computer's keys.
-    pub(crate) fn add_device_at_level_12<R: Rows>(
+    pub(crate) fn add_device_at_level_12(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         (id, identity): (DeviceId, &Identity),
         keys: &[MachineKeyState],
         now: Timestamp,

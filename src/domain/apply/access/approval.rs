@@ -21,13 +21,13 @@ use crate::policy::document::Policy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::number_key;
-use crate::state::{Row as _, State, StateError};
+use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
 
 /// Stores a request for approval, unless too many are pending. The request replaces the same person's earlier request
 /// for the same key with another reason or user. It counts towards the limit of denials, because it reveals no key.
 /// `overruled` is the denial that the approver is asked to override, if any.
-pub(crate) fn ask<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn ask(
+    context: &mut ApplyContext<'_>,
     policy: &Policy,
     key: &KeyRecord,
     (reveal, reason): (&Reveal, &str),
@@ -71,7 +71,7 @@ pub(crate) fn ask<S: State>(
 
 /// Answers a repeated request for approval. Only the first repetition, the tenth, the hundredth and so on are audited.
 /// The answer is not remembered, so a waiting caller may ask as often as they like.
-pub(crate) fn ask_again<S: State>(context: &mut ApplyContext<'_, S>, waiting: Approval) -> Reply {
+pub(crate) fn ask_again(context: &mut ApplyContext<'_>, waiting: Approval) -> Reply {
     let times = waiting.asked_again + 1;
     if denials::is_power_of_ten(times) {
         context.audit(AuditEvent::ApprovalAskedAgain {
@@ -88,7 +88,7 @@ pub(crate) fn ask_again<S: State>(context: &mut ApplyContext<'_, S>, waiting: Ap
 }
 
 /// Audits the use of an approval, and deletes it. The caller audits the reveal next.
-pub(crate) fn use_up<S: State>(context: &mut ApplyContext<'_, S>, approval: &Approval) {
+pub(crate) fn use_up(context: &mut ApplyContext<'_>, approval: &Approval) {
     if let Some(granted_by) = &approval.granted_by {
         let audit_sequence = context.audit(AuditEvent::ApprovalUsed {
             approval: approval.id,
@@ -105,8 +105,8 @@ pub(crate) fn use_up<S: State>(context: &mut ApplyContext<'_, S>, approval: &App
 
 /// Records that a node without a quorum has used an approval. `audit_sequence` is the audit record of that reveal. Two
 /// nodes that cannot reach each other cannot prevent a second use, so a second use is audited for investigation.
-pub(crate) fn note_degraded_use<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_degraded_use(
+    context: &mut ApplyContext<'_>,
     reveal: &DegradedReveal,
     audit_sequence: u64,
 ) -> Result<(), StateError> {
@@ -131,10 +131,7 @@ pub(crate) fn note_degraded_use<S: State>(
 
 /// Grants or rejects another person's request for a reveal or for any other action that requires approval. Refusals are
 /// audited and count as [denials]. A request that is no longer pending is refused like one that never existed.
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    decide: &DecideApproval,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, decide: &DecideApproval) -> Result<Reply, ApplyError> {
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
@@ -186,14 +183,14 @@ pub(crate) fn apply<S: State>(
     requests::remember(context, Reply::ApprovalDecided)
 }
 
-fn check_approver<S: State>(context: &ApplyContext<'_, S>) -> Result<Result<(), Refusal>, StateError> {
+fn check_approver(context: &ApplyContext<'_>) -> Result<Result<(), Refusal>, StateError> {
     let checked = context.check_role_or_member(Operation::Approve, "does not approve reveals");
     checked.map_or_else(|error| error.into_refusal().map(Err), |()| Ok(Ok(())))
 }
 
 /// The pending request, if the caller may decide it.
-fn decidable_request<'a, S: State>(
-    context: &ApplyContext<'_, S>,
+fn decidable_request<'a>(
+    context: &ApplyContext<'_>,
     decide: &DecideApproval,
     found: Option<&'a Approval>,
 ) -> Result<Result<&'a Approval, Refusal>, StateError> {
@@ -213,7 +210,7 @@ fn decidable_request<'a, S: State>(
     Ok(policy_check.and(credential_check).map(|()| approval))
 }
 
-fn forget_expired<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+fn forget_expired(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let approvals: Vec<Approval> = context.state.rows(&[], None, APPROVALS_MAX)?;
     let now = context.at;
     for approval in approvals.iter().filter(|approval| approval.expires_at <= now) {
@@ -222,7 +219,7 @@ fn forget_expired<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), Sta
     Ok(())
 }
 
-fn delete<S: State>(context: &mut ApplyContext<'_, S>, approval: &Approval) {
+fn delete(context: &mut ApplyContext<'_>, approval: &Approval) {
     let key = Approval::row_key(approval.key_id, &approval.asked_by.person());
     context.state.delete::<Approval>(&key);
 }

@@ -20,10 +20,10 @@ use crate::legacy;
 use crate::policy::{Operation, is_second};
 use crate::reports::lookup;
 use crate::state::growth::Grown;
-use crate::state::{Row as _, State, StateError};
+use crate::state::{Row as _, StateError, StateExt as _};
 
 /// Refuses the request if its caller was denied too often within the last hour.
-pub(crate) fn check_not_blocked<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+pub(crate) fn check_not_blocked(context: &mut ApplyContext<'_>) -> Result<(), ApplyError> {
     let tally = lookup::denials(context.state, &context.by().person())?;
     let Err(denial) = limit_denials(&tally.slots, context.at) else { return Ok(()) };
     count_unrecorded(context, tally);
@@ -31,7 +31,7 @@ pub(crate) fn check_not_blocked<S: State>(context: &mut ApplyContext<'_, S>) -> 
 }
 
 /// Unblocks the person called `name` by clearing their count of denials. Nobody can unblock themselves.
-pub(crate) fn lift<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<Reply, ApplyError> {
+pub(crate) fn lift(context: &mut ApplyContext<'_>, name: &str) -> Result<Reply, ApplyError> {
     context.check_role_or_member(Operation::ManageAccess, "does not lift blocks")?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
@@ -52,10 +52,7 @@ pub(crate) fn lift<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> R
 
 /// Audits `event` and counts it as a denial, unless the caller was denied too often within the last hour. Returns
 /// whether it was audited.
-pub(crate) fn record<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    event: AuditEvent,
-) -> Result<bool, StateError> {
+pub(crate) fn record(context: &mut ApplyContext<'_>, event: AuditEvent) -> Result<bool, StateError> {
     let tally = lookup::denials(context.state, &context.by().person())?;
     if limit_denials(&tally.slots, context.at).is_err() {
         count_unrecorded(context, tally);
@@ -68,7 +65,7 @@ pub(crate) fn record<S: State>(
 
 /// Counts a denial that the caller could not avoid. Such denials have a separate counter, so that they block no other
 /// request. Returns whether the denial is within the limit and should be audited.
-pub(crate) fn count_unavoidable<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
+pub(crate) fn count_unavoidable(context: &mut ApplyContext<'_>) -> Result<bool, StateError> {
     // This key cannot collide with a person's name, which never contains a space.
     let person = format!("{} without fault", context.by().person());
     let mut tally = lookup::denials(context.state, &person)?;
@@ -81,7 +78,7 @@ pub(crate) fn count_unavoidable<S: State>(context: &mut ApplyContext<'_, S>) -> 
 }
 
 /// Counts a denial that was audited.
-pub(crate) fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+pub(crate) fn count(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     if legacy::NO_TALLIES.holds(context.state)? {
         return Ok(());
     }
@@ -92,7 +89,7 @@ pub(crate) fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), S
     Ok(())
 }
 
-fn count_unrecorded<S: State>(context: &mut ApplyContext<'_, S>, tally: DenialTally) {
+fn count_unrecorded(context: &mut ApplyContext<'_>, tally: DenialTally) {
     let count = tally.unrecorded + 1;
     if is_power_of_ten(count) {
         let until = tally.slots.free_at(HOUR_MS, context.at, DENIALS_PER_HOUR_MAX);

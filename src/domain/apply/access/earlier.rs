@@ -10,11 +10,11 @@ use crate::apply::ApplyContext;
 use crate::machines::MachineRecord;
 use crate::machines::reported::MachineReport;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
-pub(super) fn reported<S: State>(
+pub(super) fn reported(
     edit: &mut AccessEdit,
-    context: &ApplyContext<'_, S>,
+    context: &ApplyContext<'_>,
     machine: &MachineRecord,
     (report, at): (&MachineReport, Timestamp),
 ) -> Result<(), StateError> {
@@ -32,10 +32,7 @@ pub(super) fn reported<S: State>(
 }
 
 /// Applies the stored report again if its sender has just become authoritative: the report may show a new disk.
-pub(super) fn reconsider_report<S: State>(
-    edit: &mut AccessEdit,
-    context: &ApplyContext<'_, S>,
-) -> Result<(), StateError> {
+pub(super) fn reconsider_report(edit: &mut AccessEdit, context: &ApplyContext<'_>) -> Result<(), StateError> {
     let reporter = |access: &MachineAccess| {
         let device = access.device(access.reporter?.0?)?;
         Some((device.id, device.standing))

@@ -30,12 +30,9 @@ use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::{ONLY_ROW, number_key};
-use crate::state::{Row as _, State};
+use crate::state::{Row as _, Rows, RowsExt as _, StateExt as _};
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    action: &InvitationAction,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, action: &InvitationAction) -> Result<Reply, ApplyError> {
     match action {
         InvitationAction::AdoptAuthority(keyring) => {
             calling_node(context)?;
@@ -79,15 +76,15 @@ pub(crate) fn apply<S: State>(
 
 /// Refuses a command from a revoked profile. The node that accepted the command may not have applied the revocation
 /// yet.
-pub(crate) fn check_profile<S: State>(state: &S, id: DeviceId, by: &Identity) -> Result<(), ApplyError> {
+pub(crate) fn check_profile(state: &dyn Rows, id: DeviceId, by: &Identity) -> Result<(), ApplyError> {
     match ProfileRecord::read(state, id)? {
         Some(_) => Ok(()),
         None => Err(Refusal::Denied(format!("the access of {} is revoked", by.name)).into()),
     }
 }
 
-fn invite<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn invite(
+    context: &mut ApplyContext<'_>,
     id: RequestId,
     invitee: &Invitee,
     hours: u32,
@@ -121,7 +118,7 @@ fn invite<S: State>(
     Ok(())
 }
 
-fn check_invitee<S: State>(context: &ApplyContext<'_, S>, invitee: &Invitee) -> Result<(), ApplyError> {
+fn check_invitee(context: &ApplyContext<'_>, invitee: &Invitee) -> Result<(), ApplyError> {
     match invitee {
         Invitee::Person { name, roles, groups } => {
             if roles.is_empty() || !PROFILE_ROLES.iter().filter(|role| roles.contains(role)).eq(roles) {
@@ -152,7 +149,7 @@ fn check_invitee<S: State>(context: &ApplyContext<'_, S>, invitee: &Invitee) -> 
 
 /// If the table is full, deletes the oldest invitation that is no longer open. Such invitations are kept until then, so
 /// that their tokens get a precise error.
-fn delete_oldest_if_full<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+fn delete_oldest_if_full(context: &mut ApplyContext<'_>) -> Result<(), ApplyError> {
     let mut invitations: Vec<InvitationRecord> = context.state.rows(&[], None, INVITATIONS_MAX)?;
     if invitations.len() < INVITATIONS_MAX {
         return Ok(());
@@ -175,7 +172,7 @@ fn delete_oldest_if_full<S: State>(context: &mut ApplyContext<'_, S>) -> Result<
     )))
 }
 
-fn approve<S: State>(context: &mut ApplyContext<'_, S>, id: RequestId) -> Result<(), ApplyError> {
+fn approve(context: &mut ApplyContext<'_>, id: RequestId) -> Result<(), ApplyError> {
     const SELF_APPROVAL: &str = "nobody approves an invitation by or for themselves";
     context.check_role_or_member(Operation::ManageAccess, "does not approve invitations")?;
     let (invitation, by) = (find_invitation(context, id)?, context.by());
@@ -198,8 +195,8 @@ fn approve<S: State>(context: &mut ApplyContext<'_, S>, id: RequestId) -> Result
 
 /// Withdraws an invitation, so that nodes that have redeemed it but are not members yet can no longer join. Returns
 /// whether anything has changed.
-pub(crate) fn withdraw<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn withdraw(
+    context: &mut ApplyContext<'_>,
     invitation: InvitationRecord,
 ) -> Result<bool, ApplyError> {
     let mut has_changed = invitation.end(context.state, context.at)?.is_none();
@@ -219,8 +216,8 @@ pub(crate) fn withdraw<S: State>(
     Ok(has_changed)
 }
 
-fn redeem<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn redeem(
+    context: &mut ApplyContext<'_>,
     invitation: InvitationRecord,
     public_key: &PublicKeyHash,
     peer_address: &str,
@@ -275,8 +272,8 @@ fn redeem<S: State>(
 
 /// Assigns an id to a joining node, and returns the id. `None` if the node has already redeemed this invitation or is a
 /// member.
-fn register_joining_node<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn register_joining_node(
+    context: &mut ApplyContext<'_>,
     invitation: &InvitationRecord,
     seat: Seat,
     public_key: &PublicKeyHash,
@@ -325,7 +322,7 @@ fn register_joining_node<S: State>(
     Ok(Some(id))
 }
 
-fn revoke_person<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<(), ApplyError> {
+fn revoke_person(context: &mut ApplyContext<'_>, name: &str) -> Result<(), ApplyError> {
     context.check_role(Operation::ManageAccess, "does not revoke access")?;
     let has_token = |invitation: &InvitationRecord| is_token_of(invitation, name);
     // This also covers a person who has no profile and signs in another way.
@@ -353,8 +350,8 @@ pub(crate) fn is_token_of(invitation: &InvitationRecord, name: &str) -> bool {
 
 /// Revokes the self-service profiles and invitations under `names`, which another person may get next. Returns whether
 /// there were any.
-pub(crate) fn end_self_service<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn end_self_service(
+    context: &mut ApplyContext<'_>,
     names: &[UserName],
 ) -> Result<bool, ApplyError> {
     let mut had_access = false;
@@ -374,8 +371,8 @@ pub(crate) fn self_service_name(user: &UserName) -> String {
 
 /// Revokes the selected profiles, withdraws the selected invitations, and audits that under `name`. Returns whether
 /// anything was selected, even an invitation that was no longer open.
-pub(crate) fn end_access<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn end_access(
+    context: &mut ApplyContext<'_>,
     name: &str,
     should_revoke: &dyn Fn(&ProfileRecord) -> bool,
     should_withdraw: &dyn Fn(&InvitationRecord) -> bool,
@@ -408,7 +405,7 @@ pub(crate) fn end_access<S: State>(
 
 /// Revokes the key of a node that is not a member. Also revokes the profiles that the node has invited, because `setup`
 /// leaves one on the node's host.
-fn revoke_node<S: State>(context: &mut ApplyContext<'_, S>, id: NodeId) -> Result<(), ApplyError> {
+fn revoke_node(context: &mut ApplyContext<'_>, id: NodeId) -> Result<(), ApplyError> {
     context.check_role_or_member(Operation::ChangeMembership, "does not revoke nodes")?;
     let Some(node) = context.state.row::<NodeKeyRecord>(&number_key(id))? else {
         let why = format!(
@@ -432,7 +429,7 @@ fn revoke_node<S: State>(context: &mut ApplyContext<'_, S>, id: NodeId) -> Resul
 }
 
 /// The key record of the node that sent the command. Refuses a caller that is not a member of the cluster.
-fn calling_node<S: State>(context: &ApplyContext<'_, S>) -> Result<NodeKeyRecord, ApplyError> {
+fn calling_node(context: &ApplyContext<'_>) -> Result<NodeKeyRecord, ApplyError> {
     match context.by().node_id() {
         Some(id)
             if lookup::node(context.state, id)?.is_some() && !lookup::has_departed(context.state, id)? =>
@@ -447,18 +444,12 @@ fn calling_node<S: State>(context: &ApplyContext<'_, S>) -> Result<NodeKeyRecord
     }
 }
 
-fn find_invitation<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: RequestId,
-) -> Result<InvitationRecord, ApplyError> {
+fn find_invitation(context: &ApplyContext<'_>, id: RequestId) -> Result<InvitationRecord, ApplyError> {
     let unknown = || Refusal::NotFound(format!("there is no invitation {id}")).into();
     context.state.row(&id.row_key())?.ok_or_else(unknown)
 }
 
-fn check_open<S: State>(
-    context: &ApplyContext<'_, S>,
-    invitation: &InvitationRecord,
-) -> Result<(), ApplyError> {
+fn check_open(context: &ApplyContext<'_>, invitation: &InvitationRecord) -> Result<(), ApplyError> {
     match invitation.end(context.state, context.at)? {
         None => Ok(()),
         Some(end) => Err(Refusal::Denied(format!("the invitation is {end}: ask for a new one")).into()),
@@ -466,8 +457,8 @@ fn check_open<S: State>(
 }
 
 /// Checks that the holder of `public_key` may redeem the invitation now, and consumes the approval if one is required.
-fn check_usable<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn check_usable(
+    context: &mut ApplyContext<'_>,
     invitation: &InvitationRecord,
     public_key: &PublicKeyHash,
     peer_address: &str,

@@ -12,12 +12,12 @@ use crate::apply::control::names::may_link;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX};
 use crate::machines::UserMachine;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// If a new `account` has names that are former names of other people, takes the names from those people and adds the
 /// people to `changed`. Returns false if the change is waiting for approval.
-pub(super) fn free_former_names<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn free_former_names(
+    context: &mut ApplyContext<'_>,
     account: &ImportedAccount,
     changed: &mut Vec<Vec<UserName>>,
 ) -> Result<bool, ApplyError> {
@@ -56,7 +56,7 @@ pub(super) fn free_former_names<S: State>(
 }
 
 /// The computers that are assigned under the former `name`, including its forms with the other names of its domain.
-fn machines_under<R: Rows>(rows: &R, name: &UserName) -> Result<Vec<UserMachine>, StateError> {
+fn machines_under(rows: &dyn Rows, name: &UserName) -> Result<Vec<UserMachine>, StateError> {
     let domains = crate::policy::in_force(rows)?.domains.clone();
     let (names, mut machines) = (UserNames::of(rows, &domains, name)?, Vec::new());
     for form in domains.names_of(name) {
@@ -69,8 +69,8 @@ fn machines_under<R: Rows>(rows: &R, name: &UserName) -> Result<Vec<UserMachine>
 
 /// The time of the release that `account` ends by being enabled again. An account that was never disabled ends no
 /// release, because an officer may release a leaver's name before the directory disables the account.
-pub(super) fn release_to_end<R: Rows>(
-    rows: &R,
+pub(super) fn release_to_end(
+    rows: &dyn Rows,
     account: &ImportedAccount,
 ) -> Result<Option<Timestamp>, StateError> {
     let is_enabled = account.status.is_disabled == Some(false) && !account.status.has_ended();
@@ -83,8 +83,8 @@ pub(super) fn release_to_end<R: Rows>(
 }
 
 /// Ends the release made at `released_at` for the names that `account` holds again. Returns whether it has ended.
-pub(super) fn end_release<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn end_release(
+    context: &mut ApplyContext<'_>,
     account: &ImportedAccount,
     released_at: Timestamp,
 ) -> Result<bool, StateError> {

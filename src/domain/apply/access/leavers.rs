@@ -29,8 +29,8 @@ use crate::state::{Row as _, State, StateError};
 
 /// Links the names of each account to one person, and sets or clears that person's mark. Repeating the command changes
 /// nothing. An empty list of accounts records the completion of a [`DirectoryRun`].
-pub(crate) fn import<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn import(
+    context: &mut ApplyContext<'_>,
     accounts: &[ImportedAccount],
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::EscrowMany, "may not import people")?;
@@ -103,8 +103,8 @@ pub(crate) fn import<S: State>(
 
 /// Links the names of `account`, unless it may belong to another person with the same name as a leaver. Linking would
 /// attach such an account to the leaver.
-fn link<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn link(
+    context: &mut ApplyContext<'_>,
     account: &ImportedAccount,
     linked: &mut Vec<Vec<UserName>>,
 ) -> Result<ImportOutcome, StateError> {
@@ -125,8 +125,8 @@ fn link<S: State>(
 }
 
 /// Cancels the two-person requests and approvals of the `staff` with these account names.
-pub(crate) fn end_consents<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn end_consents(
+    context: &mut ApplyContext<'_>,
     staff: &BTreeSet<String>,
 ) -> Result<(), StateError> {
     if !staff.is_empty() {
@@ -137,8 +137,8 @@ pub(crate) fn end_consents<S: State>(
 
 /// Permanently revokes the access that only the mark of `person` blocks. Call this before the person loses `names`,
 /// because the mark no longer covers those names afterwards.
-pub(crate) fn revoke_blocked_access<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn revoke_blocked_access(
+    context: &mut ApplyContext<'_>,
     person: &Person,
     names: &[UserName],
 ) -> Result<(), ApplyError> {
@@ -154,8 +154,8 @@ pub(crate) fn revoke_blocked_access<S: State>(
 }
 
 /// Like [`revoke_blocked_access`], but does not revoke profiles. Returns the account names of the affected staff.
-pub(crate) fn revoke_blocked_certificates<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn revoke_blocked_certificates(
+    context: &mut ApplyContext<'_>,
     person: &Person,
     names: &[UserName],
 ) -> Result<BTreeSet<String>, StateError> {
@@ -178,10 +178,7 @@ pub(crate) fn revoke_blocked_certificates<S: State>(
 }
 
 /// The account names among `names` whose staff profiles are blocked by a mark.
-fn stopped_staff<S: State>(
-    context: &ApplyContext<'_, S>,
-    names: &[UserName],
-) -> Result<BTreeSet<String>, StateError> {
+fn stopped_staff(context: &ApplyContext<'_>, names: &[UserName]) -> Result<BTreeSet<String>, StateError> {
     let mut stopped = BTreeSet::new();
     for account in names.iter().filter(|name| !name.is_sid()).map(|name| person_of(name.name())) {
         stopped.extend(blocks_staff(context.state, &account)?.then_some(account));
@@ -192,8 +189,8 @@ fn stopped_staff<S: State>(
 /// The refusal, if the import may not enable or disable `person`. An import may not disable its own caller, who could
 /// not undo that. With two-person control on, the change counts towards the user changes that one person may make in a
 /// day.
-fn check_status_change<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn check_status_change(
+    context: &mut ApplyContext<'_>,
     (account, person, mark): (&ImportedAccount, &Person, Option<&Disabled>),
     finder: &mut AccessFinder,
 ) -> Result<Option<Refusal>, StateError> {
@@ -222,8 +219,8 @@ fn check_status_change<S: State>(
 }
 
 /// Sets or clears the mark of `person`. Returns the account names of the staff who are blocked afterwards.
-pub(crate) fn set_disabled<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn set_disabled(
+    context: &mut ApplyContext<'_>,
     person: &Person,
     name: &UserName,
     mark: Option<Disabled>,
@@ -234,7 +231,7 @@ pub(crate) fn set_disabled<S: State>(
     stopped_staff(context, &Vec::from_iter(person.names.iter().map(|entry| entry.name.clone())))
 }
 
-fn store_mark<S: State>(state: &mut S, person: &Person, mark: Option<Disabled>) {
+fn store_mark(state: &mut dyn State, person: &Person, mark: Option<Disabled>) {
     match mark {
         Some(mark) => mark.put(state, &person.key()),
         None => Disabled::delete(state, &person.key()),

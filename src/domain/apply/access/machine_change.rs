@@ -25,13 +25,13 @@ use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 
 /// Most users that officers can assign to one computer. This leaves room for assignments from devices and imports.
 const OFFICER_ASSIGNMENTS_MAX: usize = ASSIGNMENTS_MAX / 2;
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     change: &MachineChange,
 ) -> Result<Reply, ApplyError> {
@@ -58,10 +58,7 @@ pub(crate) fn apply<S: State>(
 
 /// The computer with the id `name`, or else the only computer with that name. This lets an officer use a name to say
 /// which of two computers is meant.
-fn find_machine<S: State>(
-    context: &ApplyContext<'_, S>,
-    name: &MachineId,
-) -> Result<Option<MachineRecord>, StateError> {
+fn find_machine(context: &ApplyContext<'_>, name: &MachineId) -> Result<Option<MachineRecord>, StateError> {
     let by_id = lookup::machine(context.state, name)?;
     if by_id.is_some() || legacy::RIGHTS_BY_NAME.holds(context.state)? {
         return Ok(by_id);
@@ -73,8 +70,8 @@ fn find_machine<S: State>(
 }
 
 /// `typed_name` is the computer's name as the officer entered it, which may differ from `machine.id`.
-fn add_user<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn add_user(
+    context: &mut ApplyContext<'_>,
     machine: &MachineRecord,
     user: &UserName,
     typed_name: &MachineId,
@@ -136,8 +133,8 @@ fn add_user<S: State>(
     Ok(())
 }
 
-fn remove_user<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn remove_user(
+    context: &mut ApplyContext<'_>,
     machine: &MachineRecord,
     user: &UserName,
 ) -> Result<(), ApplyError> {
@@ -160,8 +157,8 @@ fn remove_user<S: State>(
     Ok(())
 }
 
-pub(crate) fn set_trust_level<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn set_trust_level(
+    context: &mut ApplyContext<'_>,
     machine: &MachineRecord,
     id: DeviceId,
     standing: TrustLevel,
@@ -214,8 +211,8 @@ pub(crate) fn set_trust_level<S: State>(
 
 /// Refuses a new user if the record may hold two computers after a [lost rename](crate::access::records::renames). The user
 /// could then belong to one computer and the keys to the other.
-fn check_is_one_computer<S: State>(
-    state: &S,
+fn check_is_one_computer(
+    state: &dyn Rows,
     computer: &Computer,
     typed_name: &MachineId,
 ) -> Result<(), ApplyError> {
@@ -234,7 +231,7 @@ fn check_is_one_computer<S: State>(
 }
 
 /// Frees the computer's name and former ids for reuse, and revokes and deletes its enrolled devices.
-fn release<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+fn release(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), ApplyError> {
     let devices = devices_of(context.state, machine)?;
     let former_ids =
         lookup::access(context.state, machine)?.map(|access| access.former_ids).unwrap_or_default();

@@ -49,7 +49,7 @@ use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Row, Rows, State, StateError};
+use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 
 /// Most keys of one computer that are marked as shared with another computer. The oldest mark is dropped first. The
 /// limit exists because every change to the computer reads these keys.
@@ -73,8 +73,8 @@ pub(crate) struct AccessEdit {
 impl AccessEdit {
     /// Like [`AccessEdit::of`], for code that also runs at earlier feature levels. `None` at a level without
     /// assignments.
-    pub fn begin<S: State>(
-        context: &ApplyContext<'_, S>,
+    pub fn begin(
+        context: &ApplyContext<'_>,
         id: &MachineId,
         existing: Option<&MachineRecord>,
     ) -> Result<Option<Self>, StateError> {
@@ -86,8 +86,8 @@ impl AccessEdit {
 
     /// Begins an edit of the computer `id`. `existing` is `None` if the computer is new. If the caller is a device, it
     /// is recorded as a device of the computer.
-    pub fn of<S: State>(
-        context: &ApplyContext<'_, S>,
+    pub fn of(
+        context: &ApplyContext<'_>,
         id: &MachineId,
         existing: Option<&MachineRecord>,
     ) -> Result<Self, StateError> {
@@ -115,9 +115,9 @@ impl AccessEdit {
     /// Audits an importer's changes to the users, or reverts them if they lack a required approval. Returns whether the
     /// changes are kept. Whoever the caller is, this first ends the assignments of leavers that the edit has brought
     /// back.
-    pub fn audit_or_revert_user_changes<S: State>(
+    pub fn audit_or_revert_user_changes(
         &mut self,
-        context: &mut ApplyContext<'_, S>,
+        context: &mut ApplyContext<'_>,
     ) -> Result<bool, StateError> {
         let before = self.stored.0.as_ref().map_or(&[][..], |stored| &stored.assignments);
         self.access.end_returned_leavers(context.state, before, context.at)?;
@@ -125,10 +125,7 @@ impl AccessEdit {
     }
 
     /// Begins an edit without recording the caller as a device of the computer.
-    pub fn without_caller<S: State>(
-        context: &ApplyContext<'_, S>,
-        machine: &MachineRecord,
-    ) -> Result<Self, StateError> {
+    pub fn without_caller(context: &ApplyContext<'_>, machine: &MachineRecord) -> Result<Self, StateError> {
         let stored =
             (lookup::access(context.state, &machine.id)?, Usage::read(context.state, &machine.id.row_key())?);
         Ok(Self::new(Computer::from_stored(context.state, stored.clone(), machine, context.at)?, stored))
@@ -139,9 +136,9 @@ impl AccessEdit {
     }
 
     /// Records that the caller has sent the secret of the already escrowed `key` for its drive `volume`.
-    pub fn note_resent_key<S: State>(
+    pub fn note_resent_key(
         &mut self,
-        context: &ApplyContext<'_, S>,
+        context: &ApplyContext<'_>,
         machine: &MachineRecord,
         (key, volume): (&KeyRecord, &VolumeId),
     ) -> Result<(), StateError> {
@@ -164,9 +161,9 @@ impl AccessEdit {
     }
 
     /// Records the users that the caller has seen at the time `at`.
-    pub fn note_users<S: State>(
+    pub fn note_users(
         &mut self,
-        context: &ApplyContext<'_, S>,
+        context: &ApplyContext<'_>,
         users: &[UserName],
         at: Timestamp,
         call: Call<'_>,
@@ -178,9 +175,9 @@ impl AccessEdit {
 
     /// Records the users, the name and the drives in the newest `report` of `machine`. `at` is the report's effective
     /// time.
-    pub fn reported<S: State>(
+    pub fn reported(
         &mut self,
-        context: &ApplyContext<'_, S>,
+        context: &ApplyContext<'_>,
         machine: Option<&MachineRecord>,
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
@@ -197,9 +194,9 @@ impl AccessEdit {
     }
 
     /// Processes a `report` that is older than the stored one according to the sender's clock.
-    pub fn note_late_report<S: State>(
+    pub fn note_late_report(
         &mut self,
-        context: &ApplyContext<'_, S>,
+        context: &ApplyContext<'_>,
         machine: Option<&MachineRecord>,
         report: &MachineReport,
     ) -> Result<(), StateError> {
@@ -214,9 +211,9 @@ impl AccessEdit {
 
     /// Records the drives and users in the caller's newest `report`, even if it does not become the report of
     /// `machine`.
-    pub fn note_drives_and_users<S: State>(
+    pub fn note_drives_and_users(
         &mut self,
-        context: &ApplyContext<'_, S>,
+        context: &ApplyContext<'_>,
         machine: &MachineRecord,
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
@@ -231,12 +228,12 @@ impl AccessEdit {
 
     /// Whether `report` describes the present, whatever the computer's clock says. Strongroom's agents send a report as
     /// soon as they create it, so its users are signed in now.
-    fn is_fresh_report<S: State>(&self, context: &ApplyContext<'_, S>, report: &MachineReport) -> bool {
+    fn is_fresh_report(&self, context: &ApplyContext<'_>, report: &MachineReport) -> bool {
         !self.access.is_level_12 && context.by().role == Role::Agent && report.is_from_own_agent()
     }
 
     /// Writes what has changed. The [`MachineRecord`] must already be stored.
-    pub fn finish<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    pub fn finish(mut self, context: &mut ApplyContext<'_>) -> Result<(), StateError> {
         if self.access.is_level_12 {
             earlier::reconsider_report(&mut self, context)?;
         }
@@ -292,8 +289,8 @@ impl AccessEdit {
 }
 
 /// Unmarks the shared keys that are no longer in use on this computer, and returns their fingerprints.
-fn unmark_unused_shared_keys<S: State>(
-    context: &ApplyContext<'_, S>,
+fn unmark_unused_shared_keys(
+    context: &ApplyContext<'_>,
     access: &mut MachineAccess,
 ) -> Result<Vec<Fingerprint>, StateError> {
     let mut unshared = Vec::new();
@@ -310,8 +307,8 @@ fn unmark_unused_shared_keys<S: State>(
 }
 
 /// Applies `change` to the record of an existing computer, and stores the result.
-pub(crate) fn edit<S: State, T>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn edit<T>(
+    context: &mut ApplyContext<'_>,
     machine: &MachineRecord,
     change: impl FnOnce(&mut Computer) -> T,
 ) -> Result<T, StateError> {
@@ -322,18 +319,15 @@ pub(crate) fn edit<S: State, T>(
 }
 
 /// Like [`edit`], given the id of the computer.
-pub(crate) fn edit_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn edit_id(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     change: impl FnOnce(&mut Computer),
 ) -> Result<(), StateError> {
     edit(context, &context.state.required(&id.row_key())?, change)
 }
 
-fn update_user_list_and_index<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    access: &Computer,
-) -> Result<(), StateError> {
+fn update_user_list_and_index(context: &mut ApplyContext<'_>, access: &Computer) -> Result<(), StateError> {
     let machine: MachineRecord = context.state.required(&access.machine.row_key())?;
     let before = indexed_users(context.state, &machine)?;
     let names = BTreeMap::from_iter(access.users().into_iter().map(|(user, _)| (user.folded(), user)));
@@ -351,8 +345,8 @@ fn update_user_list_and_index<S: State>(
 }
 
 /// The user names under which the [`UserMachine`] index lists `machine`, keyed by their case-folded forms.
-pub(crate) fn indexed_users<R: Rows>(
-    rows: &R,
+pub(crate) fn indexed_users(
+    rows: &dyn Rows,
     machine: &MachineRecord,
 ) -> Result<BTreeMap<String, UserName>, StateError> {
     let stored = if legacy::RIGHTS_BY_NAME.holds(rows)? { None } else { shared_access(rows, &machine.id)? };
@@ -362,10 +356,7 @@ pub(crate) fn indexed_users<R: Rows>(
 }
 
 /// The record of the computer `id`, which is empty if the computer is unknown.
-pub(crate) fn access_of<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<Computer, StateError> {
+pub(crate) fn access_of(context: &ApplyContext<'_>, id: &MachineId) -> Result<Computer, StateError> {
     match lookup::machine(context.state, id)? {
         Some(machine) => Computer::read(context.state, &machine, context.at),
         None => Computer::none(context.state, id.clone()),

@@ -23,15 +23,15 @@ use crate::legacy;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 
 /// Most computers from which one command unassigns a released name. A technician may be a user of thousands.
 const UNASSIGNED_PER_ENTRY_MAX: usize = 256;
 
 /// Binds the caller's account at the identity provider to `name` and to the `claimed` names. Repeating it changes
 /// nothing.
-pub(crate) fn sign_in<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn sign_in(
+    context: &mut ApplyContext<'_>,
     name: &UserName,
     claimed: &[UserName],
 ) -> Result<Reply, ApplyError> {
@@ -58,10 +58,7 @@ pub(crate) fn sign_in<S: State>(
 }
 
 /// Stores the rows of an imported table of people. Each row has the names of one person. Repeating it changes nothing.
-pub(crate) fn import<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    people: &[Vec<UserName>],
-) -> Result<Reply, ApplyError> {
+pub(crate) fn import(context: &mut ApplyContext<'_>, people: &[Vec<UserName>]) -> Result<Reply, ApplyError> {
     context.check_role(Operation::EscrowMany, "may not import people")?;
     check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
     let (mut outcomes, mut changed) = (Vec::new(), Vec::new());
@@ -75,8 +72,8 @@ pub(crate) fn import<S: State>(
 }
 
 /// Links the `names` of one imported row to one person. If the person changes, their names are added to `changed`.
-pub(super) fn link<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn link(
+    context: &mut ApplyContext<'_>,
     names: &[UserName],
     account: Option<&ImportedAccount>,
     changed: &mut Vec<Vec<UserName>>,
@@ -97,8 +94,8 @@ pub(super) fn link<S: State>(
 
 /// Releases `name` for its next holder. All other names of the person are released too, unless the person continues
 /// under a [`remaining_name`]. Unless `keeps_machines` is set, the assignments under the released names end too.
-pub(crate) fn release<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn release(
+    context: &mut ApplyContext<'_>,
     name: &UserName,
     keeps_machines: bool,
 ) -> Result<Reply, ApplyError> {
@@ -177,8 +174,8 @@ pub(crate) fn remaining_name(person: Option<&Person>, name: &UserName) -> Option
 }
 
 /// Removes `names` from `person`. The account stays bound under the `remaining` name, or is unbound if there is none.
-pub(crate) fn remove_names<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn remove_names(
+    context: &mut ApplyContext<'_>,
     mut person: Person,
     names: &[UserName],
     remaining: Option<UserName>,
@@ -197,8 +194,8 @@ pub(crate) fn remove_names<S: State>(
 }
 
 /// The earliest time by which the account of `person` is known to have had `names`.
-fn held_at<S: State>(
-    context: &ApplyContext<'_, S>,
+fn held_at(
+    context: &ApplyContext<'_>,
     person: &Person,
     names: &[UserName],
 ) -> Result<Option<Timestamp>, StateError> {
@@ -214,8 +211,8 @@ fn held_at<S: State>(
 /// A later holder of the name keeps their assignments, which have another SID than `holder` and began after `holder`
 /// had the name. The assignments of an earlier person with the same name end, because the next holder could inherit
 /// them.
-fn end_assignments<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn end_assignments(
+    context: &mut ApplyContext<'_>,
     names: &[UserName],
     holder: Option<(Timestamp, &UserNames)>,
     is_leaver: bool,
@@ -258,7 +255,7 @@ fn end_assignments<S: State>(
 }
 
 /// Deletes a person, with their sessions and requests.
-pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, person: Person) -> Result<(), StateError> {
+pub(crate) fn delete(context: &mut ApplyContext<'_>, person: Person) -> Result<(), StateError> {
     if let Some(binding) = &person.binding {
         end_sessions_and_requests(context, &binding.name.name().to_lowercase())?;
     }
@@ -266,8 +263,8 @@ pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, person: Person
 }
 
 /// Ends the sessions and approval requests of `person`, so that the next holder of the name inherits none of them.
-pub(crate) fn end_sessions_and_requests<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn end_sessions_and_requests(
+    context: &mut ApplyContext<'_>,
     person: &str,
 ) -> Result<(), StateError> {
     let current = lookup::session_generation(context.state, person)?.max(context.at.0).saturating_add(1);
@@ -280,7 +277,7 @@ pub(crate) fn end_sessions_and_requests<S: State>(
 }
 
 /// Writes a person and their index rows. A person without names is deleted.
-pub(crate) fn save<S: State>(context: &mut ApplyContext<'_, S>, person: &Person) -> Result<(), StateError> {
+pub(crate) fn save(context: &mut ApplyContext<'_>, person: &Person) -> Result<(), StateError> {
     let before = context.state.row::<Person>(&person.key())?;
     let names = Vec::from_iter(
         before.iter().chain([person]).flat_map(|version| &version.names).map(|entry| entry.name.clone()),
@@ -288,7 +285,7 @@ pub(crate) fn save<S: State>(context: &mut ApplyContext<'_, S>, person: &Person)
     need::keep_with_names(context, &names, |context| write(context, before.as_ref(), person))
 }
 
-fn write<S: State>(context: &mut ApplyContext<'_, S>, before: Option<&Person>, person: &Person) {
+fn write(context: &mut ApplyContext<'_>, before: Option<&Person>, person: &Person) {
     let before = before.map(Person::index).unwrap_or_default();
     let after = person.index();
     before

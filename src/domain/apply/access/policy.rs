@@ -16,15 +16,12 @@ use crate::latest::{CompliancePolicy, Policy};
 use crate::legacy;
 use crate::policy::{Operation, PolicyRecord, earlier};
 use crate::reports::lookup;
-use crate::state::State;
+use crate::state::StateExt as _;
 use crate::state::features::ReviewRecord;
 use crate::state::rows::ONLY_ROW;
 
 /// Replaces the reveal policy.
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    set: &SetPolicy,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, set: &SetPolicy) -> Result<Reply, ApplyError> {
     context.check_role(Operation::SetPolicy, "does not set the policy")?;
     let is_earlier = legacy::ONE_SETTING_OF_USERS.holds(context.state)?;
     let mut wanted = if is_earlier { earlier::read(&set.policy) } else { Policy::from_json(&set.policy) }?;
@@ -50,8 +47,8 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Stores and audits a new version of the reveal policy.
-pub(crate) fn replace<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn replace(
+    context: &mut ApplyContext<'_>,
     wanted: &Policy,
     version: u64,
     set_at: Timestamp,
@@ -72,10 +69,7 @@ pub(crate) fn replace<S: State>(
 }
 
 /// Replaces the compliance policy. Stored reports are unchanged, because compliance is evaluated when it is queried.
-pub(crate) fn apply_compliance<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    set: &SetPolicy,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply_compliance(context: &mut ApplyContext<'_>, set: &SetPolicy) -> Result<Reply, ApplyError> {
     context.check_role(Operation::SetCompliancePolicy, "does not set the policy of compliance")?;
     let wanted = CompliancePolicy::from_json(&set.policy)?;
     let policy = wanted.to_json();
@@ -93,8 +87,8 @@ pub(crate) fn apply_compliance<S: State>(
 }
 
 /// Stores and audits a new version of the compliance policy.
-pub(crate) fn replace_compliance<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn replace_compliance(
+    context: &mut ApplyContext<'_>,
     policy: String,
     version: u64,
     set_at: Timestamp,

@@ -12,10 +12,10 @@ use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
-use crate::state::State;
+use crate::state::{RowsExt as _, StateExt as _};
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
     list: &ListHeading,
     part: &ListPart,
 ) -> Result<Reply, ApplyError> {
@@ -47,8 +47,8 @@ pub(crate) fn apply<S: State>(
 
 /// Like [`apply`], for a list that may revoke a person's certificate. An approval does not record which certificate its
 /// approver used, so storing the last part cancels all granted approvals.
-pub(crate) fn apply_revoking<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply_revoking(
+    context: &mut ApplyContext<'_>,
     list: &ListHeading,
     part: &ListPart,
 ) -> Result<Reply, ApplyError> {
@@ -92,7 +92,7 @@ pub fn check_list_fits(records: &[ListRecord], list: &ListHeading) -> Result<(),
     Err(Refusal::Conflict(why))
 }
 
-fn delete_parts<S: State>(context: &mut ApplyContext<'_, S>, list: Option<ListHeading>) {
+fn delete_parts(context: &mut ApplyContext<'_>, list: Option<ListHeading>) {
     let Some(list) = list else { return };
     for place in 0..ListPart::count(&list) {
         context.state.delete::<ListPart>(&ListPart::row_key(&list.digest, place));

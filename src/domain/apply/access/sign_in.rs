@@ -9,16 +9,13 @@ use crate::audit::AuditEvent;
 use crate::command::{NoteSignIn, Reply};
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::State;
+use crate::state::StateExt as _;
 
 /// Most sign-ins per person and hour that are each audited. Beyond the limit, only the first, the tenth, the hundredth
 /// and so on are audited.
 pub const SIGN_INS_PER_HOUR_MAX: u64 = 30;
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    note: &NoteSignIn,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, note: &NoteSignIn) -> Result<Reply, ApplyError> {
     // Every role for people may look up keys, and no role for programs may, so this check admits exactly the people.
     context.check_role(Operation::Find, "does not sign in")?;
     check_count("roles", note.roles.len(), Role::ALL.len())?;

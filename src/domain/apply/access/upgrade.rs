@@ -17,28 +17,26 @@ use crate::audit::{AuditEvent, AuditRecord};
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::{ONLY_ROW, number_key};
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError};
 
 /// Most releases, and most computers, that one step handles.
 const RELEASES_PER_ENTRY_MAX: usize = 32;
 const MACHINES_PER_ENTRY_MAX: usize = 128;
 
 /// Runs the first step, which completes the migration in a small cluster.
-pub(in crate::apply) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+pub(in crate::apply) fn begin(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let newest = context.heads.audit.sequence;
     step(context, ReleaseProgress::Trail { next: newest, newest, undos: LaterUndos::default() })
 }
 
 /// Runs the next step, and returns whether there was one.
-pub(in crate::apply) fn continue_migration<S: State>(
-    context: &mut ApplyContext<'_, S>,
-) -> Result<bool, StateError> {
+pub(in crate::apply) fn continue_migration(context: &mut ApplyContext<'_>) -> Result<bool, StateError> {
     let Some(progress) = ReleaseProgress::read(context.state, ONLY_ROW)? else { return Ok(false) };
     ReleaseProgress::delete(context.state, ONLY_ROW);
     step(context, progress).map(|()| true)
 }
 
-fn step<S: State>(context: &mut ApplyContext<'_, S>, progress: ReleaseProgress) -> Result<(), StateError> {
+fn step(context: &mut ApplyContext<'_>, progress: ReleaseProgress) -> Result<(), StateError> {
     let after = match progress {
         ReleaseProgress::Machines(after) => after,
         ReleaseProgress::Trail { mut next, mut newest, mut undos } => {
@@ -67,11 +65,7 @@ fn step<S: State>(context: &mut ApplyContext<'_, S>, progress: ReleaseProgress) 
 
 /// Reads the audit trail backwards from the sequence number `next`, and stores the releases found. Returns the sequence
 /// number to continue at, or zero once the oldest record has been read.
-fn read_trail<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    next: u64,
-    undos: &mut LaterUndos,
-) -> Result<u64, StateError> {
+fn read_trail(context: &mut ApplyContext<'_>, next: u64, undos: &mut LaterUndos) -> Result<u64, StateError> {
     let (resume_at, mut releases_found) = (next.saturating_sub(AUDIT_PAGE_MAX as u64), 0);
     for sequence in (resume_at + 1..=next).rev() {
         let Some(record) = context.state.row::<AuditRecord>(&number_key(sequence))? else { return Ok(0) };
@@ -88,10 +82,7 @@ fn read_trail<S: State>(
 
 /// Ends the assignments of one computer that should not have come back. Writes the computer's record only if it
 /// changes, because most computers have had no leaver.
-fn migrate_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    access: &MachineAccess,
-) -> Result<(), StateError> {
+fn migrate_machine(context: &mut ApplyContext<'_>, access: &MachineAccess) -> Result<(), StateError> {
     releases::note_former_users(context.state, &access.assignments, &[])?;
     let mut may_be_affected = access.has_forgotten_person() || access.current().any(Assignment::is_replaced);
     may_be_affected |= access.life.retirements.last().is_some_and(|last| last.until.is_some());

@@ -14,9 +14,9 @@ use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::Reply;
 use crate::reports::lookup;
 use crate::state::rows::number_key;
-use crate::state::{State, StateError};
+use crate::state::{StateError, StateExt as _};
 
-pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>) -> Result<Reply, ApplyError> {
     let role = context.by().role;
     if role != Role::Node {
         return Err(Refusal::Denied(format!("role {role} does not delete audit records")).into());
@@ -47,7 +47,7 @@ pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply
 }
 
 /// Pauses the expiry of further records for [`GRACE_DAYS`].
-pub(crate) fn pause<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+pub(crate) fn pause(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let paused_until = Timestamp(context.at.0.saturating_add(GRACE_DAYS * DAY_MS));
     let expiry = lookup::audit_expiry(context.state)?;
     context.state.put(&AuditExpiry { paused_until, ..expiry });

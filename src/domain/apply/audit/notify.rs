@@ -11,12 +11,9 @@ use crate::audit::notify::{
 };
 use crate::command::Reply;
 use crate::policy::Operation;
-use crate::state::{Row as _, State};
+use crate::state::{Row as _, StateExt as _};
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    action: &NotifyAction,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, action: &NotifyAction) -> Result<Reply, ApplyError> {
     let role = context.by().role;
     match action {
         NotifyAction::Forget(name) => return forget(context, name),
@@ -31,7 +28,7 @@ pub(crate) fn apply<S: State>(
     Ok(Reply::Noted)
 }
 
-fn register<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<(), ApplyError> {
+fn register(context: &mut ApplyContext<'_>, name: &str) -> Result<(), ApplyError> {
     check_receiver_name(name)?;
     let receivers = ReceiverRecord::all(context.state)?;
     if receivers.iter().any(|receiver| receiver.name == name) {
@@ -47,8 +44,8 @@ fn register<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<(
 }
 
 /// Advances a receiver's position. A retry, or a late command of a former leader, changes nothing.
-fn advance<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn advance(
+    context: &mut ApplyContext<'_>,
     name: &str,
     to: u64,
     given_up: Option<&GivenUp>,
@@ -71,7 +68,7 @@ fn advance<S: State>(
     Ok(())
 }
 
-fn forget<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<Reply, ApplyError> {
+fn forget(context: &mut ApplyContext<'_>, name: &str) -> Result<Reply, ApplyError> {
     context.check_role(Operation::ManageReceivers, "may not forget receivers")?;
     check_receiver_name(name)?;
     if let Some(reply) = requests::answered(context)? {

@@ -31,26 +31,20 @@ use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::number_key;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    entry: &JournalEntry,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, entry: &JournalEntry) -> Result<Reply, ApplyError> {
     check_role_and_record(context, entry, true)
 }
 
 /// As [`apply`], for an entry from a cluster that this one has replaced. Its node ids may now belong to current
 /// members.
-pub(crate) fn inherit<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    entry: &JournalEntry,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn inherit(context: &mut ApplyContext<'_>, entry: &JournalEntry) -> Result<Reply, ApplyError> {
     check_role_and_record(context, entry, false)
 }
 
-fn check_role_and_record<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn check_role_and_record(
+    context: &mut ApplyContext<'_>,
     entry: &JournalEntry,
     is_of_this_cluster: bool,
 ) -> Result<Reply, ApplyError> {
@@ -59,8 +53,8 @@ fn check_role_and_record<S: State>(
 }
 
 /// Records `entry` unless it is already recorded. The caller must have checked the role.
-pub(crate) fn record_once<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn record_once(
+    context: &mut ApplyContext<'_>,
     entry: &JournalEntry,
     is_of_this_cluster: bool,
 ) -> Result<Reply, ApplyError> {
@@ -88,8 +82,8 @@ pub(crate) fn record_once<S: State>(
 
 /// Records a reveal, and returns the sequence number of its audit record; `None` if it was denied, and the same request
 /// was also committed and denied.
-fn apply_reveal<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn apply_reveal(
+    context: &mut ApplyContext<'_>,
     place: JournalPlace,
     reveal: &DegradedReveal,
     is_of_this_cluster: bool,
@@ -135,15 +129,12 @@ fn apply_reveal<S: State>(
     Ok(Some(audit_sequence))
 }
 
-fn is_single_reveal<S: State>(
-    context: &ApplyContext<'_, S>,
-    reveal: &DegradedReveal,
-) -> Result<bool, StateError> {
+fn is_single_reveal(context: &ApplyContext<'_>, reveal: &DegradedReveal) -> Result<bool, StateError> {
     Ok(!reveal.is_one_of_many() || legacy::ONLY_SINGLE_REVEALS.holds(context.state)?)
 }
 
-fn record_reveal<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn record_reveal(
+    context: &mut ApplyContext<'_>,
     place: JournalPlace,
     reveal: &DegradedReveal,
     command: &Command,

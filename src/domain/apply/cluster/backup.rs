@@ -16,12 +16,9 @@ use crate::command::{BackupAction, Reply};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::{ONLY_ROW, number_key};
-use crate::state::{Row as _, State};
+use crate::state::{Row as _, RowsExt as _, StateExt as _};
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    action: &BackupAction,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, action: &BackupAction) -> Result<Reply, ApplyError> {
     let is_manual = match action {
         BackupAction::Export => true,
         BackupAction::Drilled(_) => context.by().node_id().is_none(),
@@ -62,8 +59,8 @@ pub(crate) fn apply<S: State>(
 ///
 /// The ids of the old members become free, so that their configuration files can be used again. That is safe because no
 /// data directory of the old cluster is part of the new one, and nodes identify each other by their data directories.
-fn begin_cluster<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn begin_cluster(
+    context: &mut ApplyContext<'_>,
     restore: &RestoreCluster,
     is_copy: bool,
 ) -> Result<(), ApplyError> {

@@ -11,13 +11,13 @@ use crate::latest::LevelFields;
 use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::State;
 use crate::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows, RowsExt as _, StateExt as _};
 
 /// Refuses a command that needs a higher feature level than the cluster has.
-pub(crate) fn check<S: State>(state: &S, command: &Command) -> Result<(), ApplyError> {
+pub(crate) fn check(state: &dyn Rows, command: &Command) -> Result<(), ApplyError> {
     let required = command.required_level();
     // This is true of nearly every command, and saves a read.
     if required == FeatureLevel::FIRST {
@@ -36,10 +36,7 @@ pub fn too_new(required: FeatureLevel, allowed: FeatureLevel) -> Refusal {
 
 /// Raises the feature level. A level that is already reached changes nothing, so a repeated command leaves only one
 /// audit record.
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    level: FeatureLevel,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, level: FeatureLevel) -> Result<Reply, ApplyError> {
     context.check_role(Operation::RaiseFeatureLevel, "does not raise the feature level")?;
     let before = lookup::feature_level(context.state)?;
     if level <= before {
@@ -78,7 +75,7 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Takes the next step of the migrations that raising the feature level has begun.
-pub(crate) fn continue_migration<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
+pub(crate) fn continue_migration(context: &mut ApplyContext<'_>) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reseal, "does not index secrets")?;
     let has_worked = copies::index_more(context)? || access::upgrade::continue_migration(context)?;
     Ok(if has_worked { Reply::Unfinished } else { Reply::Reviewed })

@@ -22,9 +22,9 @@ use crate::command::{AdmitNode, Initialize, RecoverCluster, RemoveNode, Reply};
 use crate::latest::{AddedEvent, NodePlace};
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::State;
 use crate::state::growth::Grown;
 use crate::state::rows::{ONLY_ROW, number_key};
+use crate::state::{RowsExt as _, StateExt as _};
 
 /// Longest address of a node, in bytes: a DNS name, a colon and a port.
 pub const NODE_ADDRESS_MAX_BYTES: usize = 259;
@@ -36,8 +36,8 @@ pub const RECIPIENT_MAX_BYTES: usize = 256;
 pub const KEYRING_MAX_BYTES: usize = 1 << 20;
 
 /// Applies the first log entry of a new cluster.
-pub(crate) fn initialize<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn initialize(
+    context: &mut ApplyContext<'_>,
     stored: Option<&ClusterRecord>,
     initialize: &Initialize,
 ) -> Result<Reply, ApplyError> {
@@ -68,10 +68,7 @@ pub(crate) fn initialize<S: State>(
 /// Registers a node and stores the keyring that is sealed to it. The caller is the operator who asked for it, not the
 /// node, so that the audit record names a person or their tool. A member may only admit a new identity (private key) of
 /// a node that is already registered.
-pub(crate) fn admit<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    admit: &AdmitNode,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn admit(context: &mut ApplyContext<'_>, admit: &AdmitNode) -> Result<Reply, ApplyError> {
     let AdmitNode { node, keyring } = admit;
     let differs_only_in_identity =
         |stored: NodeRecord| NodeRecord { recipient: node.recipient.clone(), ..stored } == *node;
@@ -113,10 +110,7 @@ pub(crate) fn admit<S: State>(
 }
 
 /// Records the new addresses and zone of a member. Its disk and its key stay those that an operator has admitted.
-pub(crate) fn relocate<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    place: &NodePlace,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn relocate(context: &mut ApplyContext<'_>, place: &NodePlace) -> Result<Reply, ApplyError> {
     let role = context.by().role;
     if role != Role::Node {
         return Err(Refusal::Denied(format!("role {role} does not move nodes")).into());
@@ -140,10 +134,7 @@ pub(crate) fn relocate<S: State>(
 }
 
 /// Records that a node has left, and stores the keyring that excludes it.
-pub(crate) fn remove<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    remove: &RemoveNode,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn remove(context: &mut ApplyContext<'_>, remove: &RemoveNode) -> Result<Reply, ApplyError> {
     context.check_role(Operation::ChangeMembership, "does not remove members")?;
     let RemoveNode { node, keyring } = remove;
     check_keyring(keyring)?;
@@ -167,10 +158,7 @@ pub(crate) fn remove<S: State>(
 ///
 /// Everything stays except the cluster's id and its members. All other nodes are marked as departed, so that none of
 /// them can come back with a diverging log.
-pub(crate) fn recover<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    recover: &RecoverCluster,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn recover(context: &mut ApplyContext<'_>, recover: &RecoverCluster) -> Result<Reply, ApplyError> {
     context.check_role(Operation::RecoverCluster, "does not recover clusters")?;
     let RecoverCluster { cluster, survivor, keyring } = recover;
     check_keyring(keyring)?;
@@ -196,8 +184,8 @@ pub(crate) fn recover<S: State>(
 
 /// Gives the keyring a new data key. Stored keys stay sealed under the older ones until they are resealed
 /// (`keys/reseal.rs`).
-pub(crate) fn rotate_keyring<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn rotate_keyring(
+    context: &mut ApplyContext<'_>,
     keyring: &KeyringRecord,
 ) -> Result<Reply, ApplyError> {
     context.check_role_or_member(Operation::RotateKeyring, "does not rotate the data key")?;
@@ -246,10 +234,7 @@ pub(crate) fn check_rotates(stored: &KeyringRecord, keyring: &KeyringRecord) -> 
 ///
 /// A node is identified by its id and its disk together. A wiped disk has forgotten its votes, so under its old id it
 /// could vote twice in one term. A copied disk under another id would count one voter twice.
-fn registered<S: State>(
-    context: &ApplyContext<'_, S>,
-    node: &NodeRecord,
-) -> Result<Option<NodeRecord>, ApplyError> {
+fn registered(context: &ApplyContext<'_>, node: &NodeRecord) -> Result<Option<NodeRecord>, ApplyError> {
     let nodes = lookup::nodes(context.state)?;
     if let Some(other) = nodes.iter().find(|other| other.id != node.id && other.storage == node.storage) {
         let why = format!("storage {} is registered as node {}, not {}", node.storage, other.id, node.id);
@@ -272,10 +257,7 @@ fn registered<S: State>(
     }
 }
 
-pub(crate) fn check_has_not_departed<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: NodeId,
-) -> Result<(), ApplyError> {
+pub(crate) fn check_has_not_departed(context: &ApplyContext<'_>, id: NodeId) -> Result<(), ApplyError> {
     if lookup::has_departed(context.state, id)? {
         let why = format!("node {id} left the cluster: an id is never used twice, choose a new one");
         return Err(Refusal::Conflict(why).into());
@@ -284,10 +266,7 @@ pub(crate) fn check_has_not_departed<S: State>(
 }
 
 /// The members other than `survivor`. Fails if `survivor` is not a member.
-fn members_without<S: State>(
-    context: &ApplyContext<'_, S>,
-    survivor: NodeId,
-) -> Result<Vec<NodeId>, ApplyError> {
+fn members_without(context: &ApplyContext<'_>, survivor: NodeId) -> Result<Vec<NodeId>, ApplyError> {
     let mut members = Vec::new();
     for node in lookup::nodes(context.state)? {
         if !lookup::has_departed(context.state, node.id)? {

@@ -23,11 +23,11 @@ use crate::command::Reply;
 use crate::legacy;
 use crate::policy::{Operation, is_second};
 use crate::reports::lookup;
-use crate::state::State;
 use crate::state::rows::ONLY_ROW;
+use crate::state::{RowsExt as _, StateExt as _};
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
     change: &RecipientChange,
     keyring: Option<&KeyringRecord>,
 ) -> Result<Reply, ApplyError> {
@@ -49,8 +49,8 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Records the first officer's request, or adds the recipient once a second officer has approved.
-fn add<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn add(
+    context: &mut ApplyContext<'_>,
     mut stored: Vec<OfflineRecipient>,
     recipient: &str,
     keyring: Option<&KeyringRecord>,
@@ -106,15 +106,15 @@ fn add<S: State>(
 }
 
 /// Requests the approval of a second officer.
-fn ask<S: State>(context: &mut ApplyContext<'_, S>, action: ControlledAction) -> Result<Reply, ApplyError> {
+fn ask(context: &mut ApplyContext<'_>, action: ControlledAction) -> Result<Reply, ApplyError> {
     if !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
         consent::request_mandatory_approval(context, action)?;
     }
     Ok(Reply::RecipientsChanged)
 }
 
-fn remove<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn remove(
+    context: &mut ApplyContext<'_>,
     stored: Vec<OfflineRecipient>,
     recipients: &[String],
     keyring: Option<&KeyringRecord>,

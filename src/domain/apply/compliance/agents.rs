@@ -13,13 +13,13 @@ use crate::legacy;
 use crate::machines::reported::contact::is_contact_due;
 use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::lookup;
+use crate::state::StateError;
 use crate::state::growth::{AddedRow as _, Grown};
-use crate::state::{State, StateError};
 
 /// Stores a compliance report. `agent_report`, which describes the agent's own work, is stored only if `report` is the
 /// computer's newest.
-pub(crate) fn report<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn report(
+    context: &mut ApplyContext<'_>,
     report: &MachineReport,
     agent_report: &AgentReport,
 ) -> Result<Reply, ApplyError> {
@@ -64,10 +64,7 @@ pub(crate) fn is_newest(outcomes: &[UploadOutcome]) -> bool {
 }
 
 /// Clears the stored [`AgentReport`], because a newer compliance report has arrived without one.
-pub(crate) fn forget_report<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<(), StateError> {
+pub(crate) fn forget_report(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<(), StateError> {
     edit(context, id, |record| {
         record.report = None;
         Noted::default()
@@ -76,8 +73,8 @@ pub(crate) fn forget_report<S: State>(
 
 /// Records that `key` was revealed at the time `at`. This counts as a recovery only if the key can open a fixed drive,
 /// and its computer has sent a report.
-pub(crate) fn note_reveal<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_reveal(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<(), StateError> {
@@ -98,8 +95,8 @@ pub(crate) fn note_reveal<S: State>(
 }
 
 /// Records that a device was refused enrolment under the name of a known computer, or clears that when one enrols.
-pub(crate) fn note_enrolment<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_enrolment(
+    context: &mut ApplyContext<'_>,
     name: &MachineId,
     is_refused: bool,
 ) -> Result<(), StateError> {
@@ -117,8 +114,8 @@ pub(crate) fn note_enrolment<S: State>(
 }
 
 /// Merges the agent record of `from` into that of `into`. `is_newer` says that `from` had the newer compliance report.
-pub(crate) fn join<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn join(
+    context: &mut ApplyContext<'_>,
     from: &MachineId,
     into: &MachineId,
     is_newer: bool,
@@ -137,7 +134,7 @@ pub(crate) fn join<S: State>(
     })
 }
 
-pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
+pub(crate) fn delete(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<(), StateError> {
     if AgentRecord::read(context.state, &id.row_key())?.is_some() {
         AgentRecord::delete(context.state, &id.row_key());
     }
@@ -145,8 +142,8 @@ pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId
 }
 
 /// Applies `change` to a computer's agent record, and audits the drive change or unusual recovery that it returns.
-pub(super) fn edit<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn edit(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     change: impl FnOnce(&mut AgentRecord) -> Noted,
 ) -> Result<(), StateError> {

@@ -12,10 +12,10 @@ use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::{LastReport, MachineReport, Merged};
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
-pub(super) fn receive<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn receive(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     domain: &str,
     reports: Vec<MachineReport>,
@@ -26,8 +26,8 @@ pub(super) fn receive<S: State>(
     store(context, machine, reports)
 }
 
-pub(super) fn store<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn store(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     reports: Vec<MachineReport>,
 ) -> Result<Vec<UploadOutcome>, StateError> {
@@ -40,8 +40,8 @@ pub(super) fn store<S: State>(
 }
 
 /// Stores that a device has confirmed its `last` report.
-pub(super) fn confirm<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn confirm(
+    context: &mut ApplyContext<'_>,
     (id, machine): (&MachineId, Option<MachineRecord>),
     mut last: LastReport,
     merged: Merged,

@@ -12,7 +12,7 @@ use crate::compliance::{Exemption, ExemptionGrant, ExemptionRejection, Exemption
 use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::{Row, State};
+use crate::state::{Row, StateExt as _};
 
 /// The maximum number of exemptions that one person may request within an hour, up to feature level 12.
 pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 100;
@@ -20,10 +20,7 @@ pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 100;
 const REQUESTS_WITH_LISTS_PER_HOUR_MAX: u32 = 2_000;
 
 /// Stores a request for an officer to decide. It replaces a pending request, but an existing grant stays in force.
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    asked: &RequestExemption,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, asked: &RequestExemption) -> Result<Reply, ApplyError> {
     context.check_role(Operation::RequestExemption, "does not request exemptions")?;
     let reason = check_reason(&asked.reason)?;
     if let Some(reply) = requests::answered(context)? {
@@ -56,7 +53,7 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Counts a request against the caller's hourly limit, and refuses it if the limit is reached.
-fn count_request<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+fn count_request(context: &mut ApplyContext<'_>) -> Result<(), ApplyError> {
     let person = context.by().person();
     let mut tally = lookup::exemption_requests(context.state, &person)?;
     let has_lists = !legacy::NO_LISTS_OF_EXEMPTIONS.holds(context.state)?;
@@ -74,8 +71,8 @@ fn count_request<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), Appl
 }
 
 /// Grants or rejects a request, or revokes a grant.
-pub(crate) fn apply_decision<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply_decision(
+    context: &mut ApplyContext<'_>,
     decide: &DecideExemption,
 ) -> Result<Reply, ApplyError> {
     context.check_role_or_member(Operation::DecideExemption, "does not decide about exemptions")?;
@@ -100,7 +97,7 @@ pub(crate) fn apply_decision<S: State>(
 }
 
 /// Writes a computer's exemption row, or deletes the row if it is empty.
-pub(crate) fn store<S: State>(context: &mut ApplyContext<'_, S>, exemption: &Exemption) {
+pub(crate) fn store(context: &mut ApplyContext<'_>, exemption: &Exemption) {
     if *exemption == Exemption::none(exemption.machine.clone()) {
         context.state.delete::<Exemption>(&exemption.key());
     } else {
@@ -109,8 +106,8 @@ pub(crate) fn store<S: State>(context: &mut ApplyContext<'_, S>, exemption: &Exe
 }
 
 /// The pending request that `decide` refers to. Refuses a caller who made that request.
-fn pending_request<S: State>(
-    context: &ApplyContext<'_, S>,
+fn pending_request(
+    context: &ApplyContext<'_>,
     decide: &DecideExemption,
     before: &Exemption,
 ) -> Result<ExemptionRequest, ApplyError> {
@@ -121,8 +118,8 @@ fn pending_request<S: State>(
     Ok(request)
 }
 
-fn granted<S: State>(
-    context: &ApplyContext<'_, S>,
+fn granted(
+    context: &ApplyContext<'_>,
     decide: &DecideExemption,
     until: Option<Timestamp>,
     before: Exemption,
@@ -135,8 +132,8 @@ fn granted<S: State>(
     Ok((request, after))
 }
 
-fn rejected<S: State>(
-    context: &ApplyContext<'_, S>,
+fn rejected(
+    context: &ApplyContext<'_>,
     decide: &DecideExemption,
     before: Exemption,
 ) -> Result<(ExemptionRequest, Exemption), ApplyError> {
@@ -145,8 +142,8 @@ fn rejected<S: State>(
     Ok((request, Exemption { request: None, rejection: Some(rejection), ..before }))
 }
 
-fn revoked<S: State>(
-    context: &ApplyContext<'_, S>,
+fn revoked(
+    context: &ApplyContext<'_>,
     decide: &DecideExemption,
     before: Exemption,
 ) -> Result<(ExemptionRequest, Exemption), ApplyError> {
@@ -163,7 +160,7 @@ fn check_reason(reason: &str) -> Result<&str, Invalid> {
     })
 }
 
-fn check_until<S: State>(context: &ApplyContext<'_, S>, until: Option<Timestamp>) -> Result<(), Invalid> {
+fn check_until(context: &ApplyContext<'_>, until: Option<Timestamp>) -> Result<(), Invalid> {
     match until {
         Some(until) if until <= context.at => {
             Err(Invalid::new("until", format!("a time after {}, or left out for good", context.at)))

@@ -36,16 +36,13 @@ use crate::machines::reported::{
 };
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// The maximum number of uploads in one command.
 pub const COMPLIANCE_BATCH_MAX: usize = 256;
 
 /// Stores full reports.
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    reports: &[MachineReport],
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, reports: &[MachineReport]) -> Result<Reply, ApplyError> {
     check_batch("reports", reports.len())?;
     let mut outcomes: Vec<Option<UploadOutcome>> = vec![None; reports.len()];
     // Group the reports by computer, so that each computer's rows are read and written once for the whole batch.
@@ -73,8 +70,8 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Stores the reports that the caller has sent for `machine`, under any of its names.
-fn receive<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn receive(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     domain: &str,
     mut reports: Vec<MachineReport>,
@@ -115,8 +112,8 @@ fn receive<S: State>(
 
 /// Stores the `domain` from an agent's certificate. Otherwise a device could name another domain in its first report,
 /// and assign its users to a computer with the same name in that domain.
-fn note_agents_domain<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn note_agents_domain(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     domain: &str,
 ) -> Result<(), StateError> {
@@ -127,8 +124,8 @@ fn note_agents_domain<S: State>(
 }
 
 /// Overwrites the name and domain in `reports` with those stored for `machine`, for a sender who may not change them.
-fn keep_names<S: State>(
-    context: &ApplyContext<'_, S>,
+fn keep_names(
+    context: &ApplyContext<'_>,
     machine: &MachineId,
     reports: &mut [MachineReport],
 ) -> Result<(), StateError> {
@@ -141,8 +138,8 @@ fn keep_names<S: State>(
 
 /// Stores check-ins that confirm, by its digest, that the stored report is still current. If the computer has no stored
 /// report or a different one, the reply asks for the full report.
-pub(crate) fn apply_contacts<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply_contacts(
+    context: &mut ApplyContext<'_>,
     contacts: &[Contact],
 ) -> Result<Reply, ApplyError> {
     check_batch("contacts", contacts.len())?;
@@ -163,7 +160,7 @@ fn check_batch(field: &str, length: usize) -> Result<(), Invalid> {
     Err(Invalid::new(field, format!("1 to {COMPLIANCE_BATCH_MAX} of them, not {length}")))
 }
 
-fn check_may_report<S: State>(context: &ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+fn check_may_report(context: &ApplyContext<'_>, machine: &MachineId) -> Result<(), ApplyError> {
     if speaks_for(context.state, context.by(), Operation::ReportCompliance, machine)? {
         return Ok(());
     }
@@ -171,18 +168,15 @@ fn check_may_report<S: State>(context: &ApplyContext<'_, S>, machine: &MachineId
         .into())
 }
 
-fn checked<S: State>(
-    context: &ApplyContext<'_, S>,
-    report: &MachineReport,
-) -> Result<MachineReport, ApplyError> {
+fn checked(context: &ApplyContext<'_>, report: &MachineReport) -> Result<MachineReport, ApplyError> {
     check_may_report(context, &report.machine)?;
     Ok(report.clone().checked()?)
 }
 
 /// Stores the reports of one computer, in the order of the batch. `edit` is `None` for a report that a merge takes over
 /// from another record: such a report has no sender, and its users come with that record.
-fn store<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn store(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     reports: Vec<MachineReport>,
     mut edit: Option<AccessEdit>,
@@ -221,8 +215,8 @@ struct MergedReports {
 }
 
 /// Merges reports into a computer's stored report and history, and records their users in `edit`.
-fn merge<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn merge(
+    context: &mut ApplyContext<'_>,
     (id, machine): (&MachineId, Option<&MachineRecord>),
     reports: Vec<MachineReport>,
     mut edit: Option<&mut AccessEdit>,
@@ -256,10 +250,7 @@ fn merge<S: State>(
     Ok(MergedReports { outcomes: merged, last, seen })
 }
 
-fn confirm<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    contact: &Contact,
-) -> Result<UploadOutcome, StateError> {
+fn confirm(context: &mut ApplyContext<'_>, contact: &Contact) -> Result<UploadOutcome, StateError> {
     let last_report = lookup::last_report(context.state, &contact.machine)?;
     let changed = UploadOutcome::Taken { merged: Merged::Changed, rotation_owed_since: None };
     // `Changed` asks the device for the full report, which will update the last check-in.
@@ -296,8 +287,8 @@ fn confirm<S: State>(
 
 /// Once more than [`CONFIRMATIONS_MAX`] confirmations have accumulated in `last`, moves them into their run in the
 /// history, and drops the runs that have become too old.
-fn settle_confirmations<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn settle_confirmations(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     last: &mut LastReport,
 ) -> Result<(), StateError> {
@@ -314,8 +305,8 @@ fn settle_confirmations<S: State>(
 }
 
 /// Merges the reports of `from` into those of `into`, which is another record of the same computer.
-pub(crate) fn join<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn join(
+    context: &mut ApplyContext<'_>,
     from: &MachineId,
     into: &MachineId,
 ) -> Result<(), StateError> {
@@ -352,7 +343,7 @@ pub(crate) fn join<S: State>(
 }
 
 /// Deletes a computer's reports, history, last check-in and agent record.
-pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
+pub(crate) fn delete(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<(), StateError> {
     for change in lookup::compliance_changes(context.state, id)? {
         context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, change.moment()));
     }
@@ -363,7 +354,7 @@ pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId
 }
 
 /// Writes the changed rows of a history.
-fn write_history<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId, writes: HistoryWrites) {
+fn write_history(context: &mut ApplyContext<'_>, id: &MachineId, writes: HistoryWrites) {
     let HistoryWrites { index, changed, gone } = writes;
     for first in gone {
         context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, first));

@@ -17,14 +17,11 @@ use crate::machines::reported::record::credible_time;
 use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError};
 
 /// Whether the caller may not replace the computer's main report: the caller is not authoritative, and either it was
 /// rejected or the main report comes from an authoritative sender.
-pub(super) fn must_yield<S: State>(
-    context: &ApplyContext<'_, S>,
-    edit: &AccessEdit,
-) -> Result<bool, StateError> {
+pub(super) fn must_yield(context: &ApplyContext<'_>, edit: &AccessEdit) -> Result<bool, StateError> {
     let access = &edit.access;
     if access.is_level_12 || access.is_authoritative(edit.device) {
         return Ok(false);
@@ -37,8 +34,8 @@ pub(super) fn must_yield<S: State>(
 }
 
 /// Stores the newest of the caller's `reports` beside the computer's main report.
-pub(super) fn store_beside<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn store_beside(
+    context: &mut ApplyContext<'_>,
     mut edit: AccessEdit,
     reports: Vec<MachineReport>,
 ) -> Result<Vec<UploadOutcome>, StateError> {
@@ -62,10 +59,7 @@ pub(super) fn store_beside<S: State>(
 
 /// Saves the main report among the other reports, if the caller is another device and is about to replace it. An
 /// importer and a device describe the same installation, so neither saves the other's report.
-pub(super) fn make_way<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    edit: &AccessEdit,
-) -> Result<(), StateError> {
+pub(super) fn make_way(context: &mut ApplyContext<'_>, edit: &AccessEdit) -> Result<(), StateError> {
     let reporter = edit.access.reporter.and_then(|(device, _)| device);
     if let Some(other) =
         reporter.filter(|_| !edit.access.is_level_12 && edit.device.is_some() && !edit.is_reporter())
@@ -76,8 +70,8 @@ pub(super) fn make_way<S: State>(
     Ok(())
 }
 
-fn store_other_report<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn store_other_report(
+    context: &mut ApplyContext<'_>,
     device: DeviceId,
     report: MachineReport,
     at: Timestamp,
@@ -96,10 +90,7 @@ fn store_other_report<S: State>(
 
 /// Updates the other reports after the computer's record has changed: drops those of devices that are no longer in use,
 /// and that of the device which sent the main report. Also records whether that device is authoritative.
-pub(crate) fn follow_access<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    access: &Computer,
-) -> Result<(), StateError> {
+pub(crate) fn follow_access(context: &mut ApplyContext<'_>, access: &Computer) -> Result<(), StateError> {
     let reporter = access.reporter.and_then(|(device, _)| device);
     if access.is_level_12 || access.devices.is_empty() {
         return Ok(());
@@ -133,8 +124,8 @@ fn next_doubt(doubt: Option<Doubt>, access: &Computer, now: Timestamp) -> Option
 }
 
 /// Processes the last report of `device` again as an authoritative one, after an officer has accepted the device.
-pub(crate) fn reconsider<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn reconsider(
+    context: &mut ApplyContext<'_>,
     machine: &MachineRecord,
     device: DeviceId,
 ) -> Result<(), StateError> {

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use bytes::Bytes;
 use strongroom_values::ids::{KeyId, LogPosition, Role, Timestamp, VOLUME_ID_MAX_BYTES};
 use strongroom_values::tally::DAY_MS;
 use strongroom_values::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
@@ -15,7 +16,7 @@ use crate::machines::reported::history::{CHANGES_MAX, HISTORY_MAX_BYTES, HISTORY
 use crate::machines::reported::{HistoryIndex, StateAt, VolumeReport};
 use crate::state::features::{FeatureLevel, FeatureLevelRecord};
 use crate::state::memory::Memory;
-use crate::state::{Row, Rows, Table};
+use crate::state::{Encode, Row, Rows, State, Table, encoding};
 use crate::testing::{apply, command, initialize, report};
 
 /// Rows that every command reads or writes: the cluster, the heads, the feature level.
@@ -32,40 +33,46 @@ struct MeteredState {
 }
 
 impl MeteredState {
-    fn note_read<R: Row>(&self, row: &R) {
+    fn note_read(&self, value: &Bytes) {
         self.read.set(self.read.get() + 1);
-        self.read_bytes.set(self.read_bytes.get() + bytes(row));
+        self.read_bytes.set(self.read_bytes.get() + value.len());
     }
 }
 
 fn bytes<R: Row>(row: &R) -> usize {
-    serde_json::to_vec(row).unwrap().len()
+    encoding::encode(row).len()
 }
 
 impl Rows for MeteredState {
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        let row = self.state.row(key)?;
-        row.iter().for_each(|row| self.note_read(row));
-        Ok(row)
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        let value = self.state.value(table, key)?;
+        value.iter().for_each(|value| self.note_read(value));
+        Ok(value)
     }
 
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        let rows = self.state.rows(prefix, after, limit)?;
-        rows.iter().for_each(|row| self.note_read(row));
-        Ok(rows)
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        let values = self.state.values(table, prefix, after, limit)?;
+        values.iter().for_each(|value| self.note_read(value));
+        Ok(values)
     }
 }
 
 impl State for MeteredState {
-    fn put<R: Row>(&mut self, row: &R) {
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool) {
+        self.state.write(table, key, row, is_new);
         self.written += 1;
-        self.written_bytes += bytes(row);
-        self.state.put(row);
+        self.written_bytes += self.state.value(table, key).unwrap().unwrap().len();
     }
 
-    fn delete<R: Row>(&mut self, key: &[u8]) {
+    fn remove(&mut self, table: Table, key: &[u8]) {
         self.written += 1;
-        self.state.delete::<R>(key);
+        self.state.remove(table, key);
     }
 }
 
@@ -224,7 +231,7 @@ fn one_small_row_tells_that_a_report_is_unchanged() {
     metered.read_bytes.set(0);
     assert!(lookup::is_last_report(&metered, &report.machine, &report.digest()).unwrap());
     let (read, read_bytes) = (metered.read.get(), metered.read_bytes.get());
-    assert!(read == 1 && read_bytes < 1_500, "{read} rows of {read_bytes} bytes as text");
+    assert!(read == 1 && read_bytes < 128, "{read} rows of {read_bytes} bytes");
 }
 
 #[test]
@@ -248,7 +255,7 @@ fn an_unchanged_report_writes_one_small_row() {
         }
         // The last contact, and the stamp.
         assert_eq!(cost.written, 2);
-        assert!(cost.written_bytes < 1_500, "{} bytes as text", cost.written_bytes);
+        assert!(cost.written_bytes < 256, "{} bytes", cost.written_bytes);
         let machine: MachineRecord = metered.state.all().unwrap().remove(0);
         assert!(cost.read <= OF_EVERY_COMMAND + 2, "{} rows", cost.read);
         assert_eq!((row.at, machine.first_seen), (Timestamp(at * 1_000), Timestamp(1_000)));

@@ -16,8 +16,8 @@ use crate::access::credentials::setup::profiles_of_setup;
 use crate::apply::access::denials;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::latest::{AddedEvent, Denial};
+use crate::state::StateError;
 use crate::state::growth::{AddedRow as _, Grown};
-use crate::state::{State, StateError};
 
 /// A controlled action: what a command is about to do, and on whose behalf. It is used to find the matching approval in
 /// the queue of requests, or to request one.
@@ -42,8 +42,8 @@ pub(crate) struct Consent {
 
 impl ControlledAction {
     /// An action that the caller requests.
-    pub fn of<S: State>(
-        context: &ApplyContext<'_, S>,
+    pub fn of(
+        context: &ApplyContext<'_>,
         deed: RequestedAction,
         machine: Option<&MachineId>,
     ) -> Result<Self, StateError> {
@@ -53,8 +53,8 @@ impl ControlledAction {
     }
 
     /// An action on behalf of `inviter`, whose invitation token the caller has presented.
-    pub fn of_inviter<S: State>(
-        context: &ApplyContext<'_, S>,
+    pub fn of_inviter(
+        context: &ApplyContext<'_>,
         deed: RequestedAction,
         inviter: &Identity,
     ) -> Result<Self, StateError> {
@@ -72,7 +72,7 @@ impl ControlledAction {
 
     /// Finds an approval for this action: either the requester's own request has been granted, or someone else has
     /// requested the same action and the caller may approve that request.
-    pub fn consent<S: State>(&self, context: &ApplyContext<'_, S>) -> Result<Option<Consent>, StateError> {
+    pub fn consent(&self, context: &ApplyContext<'_>) -> Result<Option<Consent>, StateError> {
         for request in Request::open_for(context.state, &self.deed, context.at)? {
             let second = if self.is_requester_of(&request) {
                 request.granted_by.clone()
@@ -93,7 +93,7 @@ impl ControlledAction {
 
     /// Whether the requester's own request for this action has been granted. For actions that span many commands, such
     /// as an import, and so do not consume their approval.
-    pub fn granted<S: State>(&self, context: &ApplyContext<'_, S>) -> Result<bool, StateError> {
+    pub fn granted(&self, context: &ApplyContext<'_>) -> Result<bool, StateError> {
         for request in Request::open_for(context.state, &self.deed, context.at)? {
             if self.is_requester_of(&request)
                 && request.granted_by.is_some()
@@ -107,7 +107,7 @@ impl ControlledAction {
 
     /// Queues a request for this action, and returns the denial that tells the caller to wait. Repeating the request
     /// changes nothing.
-    pub fn ask<S: State>(self, context: &mut ApplyContext<'_, S>) -> Result<Denial, ApplyError> {
+    pub fn ask(self, context: &mut ApplyContext<'_>) -> Result<Denial, ApplyError> {
         let mut waiting = Request::open_for(context.state, &self.deed, context.at)?;
         waiting.retain(|request| self.is_requester_of(request) && request.granted_by.is_none());
         for request in &waiting {
@@ -141,9 +141,9 @@ impl ControlledAction {
     }
 
     /// Like [`ControlledAction::ask`], but adds all `machines` to a single request. A granted request is returned unchanged.
-    pub fn request_approval_for_all<S: State>(
+    pub fn request_approval_for_all(
         self,
-        context: &mut ApplyContext<'_, S>,
+        context: &mut ApplyContext<'_>,
         machines: &[MachineId],
         lifetime_ms: u64,
     ) -> Result<Request, ApplyError> {
@@ -177,7 +177,7 @@ impl ControlledAction {
         Ok(store(context, request))
     }
 
-    fn new_request<S: State>(&self, context: &mut ApplyContext<'_, S>) -> Result<Request, ApplyError> {
+    fn new_request(&self, context: &mut ApplyContext<'_>) -> Result<Request, ApplyError> {
         denials::check_not_blocked(context)?;
         let mut open_requests = Request::queue(context.state, context.at)?;
         open_requests.retain(|request| request.asked_by.person() == self.requester.0.person());
@@ -208,11 +208,7 @@ impl ControlledAction {
         request.asked_by.person() == self.requester.0.person() && request.needs_root == self.requester.1
     }
 
-    fn is_covered_by<S: State>(
-        &self,
-        context: &ApplyContext<'_, S>,
-        request: &Request,
-    ) -> Result<bool, StateError> {
+    fn is_covered_by(&self, context: &ApplyContext<'_>, request: &Request) -> Result<bool, StateError> {
         let Some(entry) = &self.entry else { return Ok(true) };
         Ok(request
             .entry_of(context.state, &entry.machine)?
@@ -227,7 +223,7 @@ impl Consent {
     }
 
     /// Consumes the approval, so that the action cannot be performed a second time.
-    pub fn use_up<S: State>(self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    pub fn use_up(self, context: &mut ApplyContext<'_>) -> Result<(), StateError> {
         let Self { request, machine, second } = self;
         // An explicit grant is already audited, and the audit record of a purge or a new recipient names the requester
         // itself.
@@ -245,8 +241,8 @@ impl Consent {
 
 /// While two-person control is on, requires an approval for `deed` and consumes it. Without one, queues a request and
 /// fails. Root on a node needs no approval.
-pub(crate) fn require_approval<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn require_approval(
+    context: &mut ApplyContext<'_>,
     deed: RequestedAction,
     machine: Option<&MachineId>,
 ) -> Result<(), ApplyError> {
@@ -256,8 +252,8 @@ pub(crate) fn require_approval<S: State>(
 
 /// Like [`require_approval`], for a command that may span several log entries. The caller consumes the approval after the last
 /// step.
-pub(crate) fn require_unconsumed_approval<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn require_unconsumed_approval(
+    context: &mut ApplyContext<'_>,
     deed: RequestedAction,
     machine: Option<&MachineId>,
 ) -> Result<Option<Consent>, ApplyError> {
@@ -268,8 +264,8 @@ pub(crate) fn require_unconsumed_approval<S: State>(
 }
 
 /// Returns the approval for the action. If there is none, queues a request and fails the command.
-pub(crate) fn find_or_request_approval<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn find_or_request_approval(
+    context: &mut ApplyContext<'_>,
     action: ControlledAction,
 ) -> Result<Consent, ApplyError> {
     match action.consent(context)? {
@@ -280,8 +276,8 @@ pub(crate) fn find_or_request_approval<S: State>(
 
 /// Requests approval for an action that always needs two people. While two-person control is off, the command reports
 /// success although the request is still pending, as it did in earlier releases.
-pub(crate) fn request_mandatory_approval<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn request_mandatory_approval(
+    context: &mut ApplyContext<'_>,
     action: ControlledAction,
 ) -> Result<(), ApplyError> {
     let pending = action.ask(context)?;
@@ -290,8 +286,8 @@ pub(crate) fn request_mandatory_approval<S: State>(
 
 /// Grants or rejects `request`. The caller has a role that can approve requests; the inner error says why this decision
 /// is refused.
-pub(crate) fn decide<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn decide(
+    context: &mut ApplyContext<'_>,
     request: Request,
     decide: &DecideApproval,
 ) -> Result<Result<(), Refusal>, StateError> {
@@ -328,12 +324,12 @@ pub(crate) fn decide<S: State>(
     Ok(Ok(()))
 }
 
-pub(super) fn store<S: State>(context: &mut ApplyContext<'_, S>, request: Request) -> Request {
+pub(super) fn store(context: &mut ApplyContext<'_>, request: Request) -> Request {
     request.clone().put(context.state, &request.row_key());
     request
 }
 
-fn audit_decision<S: State>(context: &mut ApplyContext<'_, S>, request: &Request, granted: bool) {
+fn audit_decision(context: &mut ApplyContext<'_>, request: &Request, granted: bool) {
     context.audit(Grown::Added(AddedEvent::RequestDecided {
         request: request.id,
         kind: request.deed.kind().to_owned(),

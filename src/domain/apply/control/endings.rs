@@ -12,7 +12,7 @@ use crate::compliance::Exemption;
 use crate::legacy;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Row as _, State, StateError};
+use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
 
 /// The maximum number of listed computers that one command deletes from ended requests. A later command continues.
 const DELETED_PER_ENTRY_MAX: usize = 4_096;
@@ -20,35 +20,32 @@ const DELETED_PER_ENTRY_MAX: usize = 4_096;
 const PAGE_ROWS: usize = 1_024;
 
 /// Cancels the requests of `person` and takes back their grants. Returns whether there were any.
-pub(crate) fn end_consents_of<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    person: &str,
-) -> Result<bool, StateError> {
+pub(crate) fn end_consents_of(context: &mut ApplyContext<'_>, person: &str) -> Result<bool, StateError> {
     let has_lost_access = |by: &Identity| by.role != Role::Node && by.person() == person;
     Ok(is_enforced(context)?
         && (end_consents(context, &has_lost_access)? | end_exemption_requests(context, &has_lost_access)?))
 }
 
-fn is_enforced<S: State>(context: &ApplyContext<'_, S>) -> Result<bool, StateError> {
+fn is_enforced(context: &ApplyContext<'_>) -> Result<bool, StateError> {
     Ok(!legacy::SIX_SECOND_PERSONS.holds(context.state)?)
 }
 
 /// Cancels the requests of everyone whom `has_lost_access` selects, and takes back their grants. Returns whether there
 /// were any.
-pub(crate) fn end_consents<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn end_consents(
+    context: &mut ApplyContext<'_>,
     has_lost_access: &dyn Fn(&Identity) -> bool,
 ) -> Result<bool, StateError> {
     end_requests_and_grants(context, has_lost_access, has_lost_access)
 }
 
 /// Takes back all grants, so that their requests await approval again.
-pub(crate) fn take_back_grants<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+pub(crate) fn take_back_grants(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     end_requests_and_grants(context, &|_| false, &|_| true).map(drop)
 }
 
-fn end_requests_and_grants<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn end_requests_and_grants(
+    context: &mut ApplyContext<'_>,
     loses_requests: &dyn Fn(&Identity) -> bool,
     loses_grants: &dyn Fn(&Identity) -> bool,
 ) -> Result<bool, StateError> {
@@ -81,8 +78,8 @@ fn end_requests_and_grants<S: State>(
 
 /// Cancels requests for exemptions. This is a separate step because a restore keeps them: an exemption gives access to
 /// no key.
-fn end_exemption_requests<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn end_exemption_requests(
+    context: &mut ApplyContext<'_>,
     has_lost_access: &dyn Fn(&Identity) -> bool,
 ) -> Result<bool, StateError> {
     let (mut after, mut has_ended) = (None, false);
@@ -101,8 +98,8 @@ fn end_exemption_requests<S: State>(
 }
 
 /// Ends the selected requests.
-pub(crate) fn end_requests<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn end_requests(
+    context: &mut ApplyContext<'_>,
     is_ended: impl Fn(&Request) -> bool,
 ) -> Result<(), StateError> {
     for request in Request::queue(context.state, context.at)?.into_iter().filter(is_ended) {
@@ -115,8 +112,8 @@ pub(crate) fn end_requests<S: State>(
 }
 
 /// Removes `machine` from the requests for `deed`. A request is deleted with its last computer.
-pub(crate) fn strike<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn strike(
+    context: &mut ApplyContext<'_>,
     deed: &RequestedAction,
     machine: &MachineId,
 ) -> Result<(), StateError> {
@@ -134,7 +131,7 @@ pub(crate) fn strike<S: State>(
 }
 
 /// Deletes ended requests, up to the limit for one command. Returns how many requests remain stored, open or not.
-pub(super) fn delete_ended<S: State>(context: &mut ApplyContext<'_, S>) -> Result<usize, StateError> {
+pub(super) fn delete_ended(context: &mut ApplyContext<'_>) -> Result<usize, StateError> {
     let (mut remaining, mut budget) = (0, DELETED_PER_ENTRY_MAX);
     for request in Request::list(context.state, &[], None, REQUESTS_MAX)? {
         if !request.is_open(context.state, context.at)? {
@@ -153,8 +150,8 @@ pub(super) fn delete_ended<S: State>(context: &mut ApplyContext<'_, S>) -> Resul
 }
 
 /// Removes the selected recipients from [`OfflineRecipients`], if they are still awaiting approval.
-pub(crate) fn drop_waiting_recipients<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn drop_waiting_recipients(
+    context: &mut ApplyContext<'_>,
     is_dropped: impl Fn(&str) -> bool,
 ) -> Result<(), StateError> {
     let Some(OfflineRecipients(mut recipients)) = context.state.row(ONLY_ROW)? else { return Ok(()) };

@@ -18,8 +18,8 @@ use crate::command::Action;
 use crate::command::filing::{Correction, Filing};
 use crate::keys::sources::ImportLog;
 use crate::latest::Denial;
+use crate::state::StateError;
 use crate::state::growth::AddedRow as _;
-use crate::state::{State, StateError};
 
 /// A permit to make one change. Consume it with [`ChangePermit::use_up`] when the change is made.
 #[must_use]
@@ -31,8 +31,8 @@ pub(crate) struct ChangePermit {
 impl ChangePermit {
     /// Requests a permit to change the keys, groups or name links of `machine`. `what` describes the change to the
     /// approver.
-    pub fn for_other<S: State>(
-        context: &mut ApplyContext<'_, S>,
+    pub fn for_other(
+        context: &mut ApplyContext<'_>,
         machine: &MachineId,
         what: String,
     ) -> Result<Option<Self>, StateError> {
@@ -40,8 +40,8 @@ impl ChangePermit {
     }
 
     /// Whether an approver has granted the change that `what` describes.
-    pub fn is_granted<S: State>(
-        context: &ApplyContext<'_, S>,
+    pub fn is_granted(
+        context: &ApplyContext<'_>,
         machine: &MachineId,
         what: String,
     ) -> Result<bool, StateError> {
@@ -54,8 +54,8 @@ impl ChangePermit {
 
     /// Requests a permit for `change`. If it is not approved and fewer than `needed` changes are left for today, lists
     /// it in a request for approval and returns `None`.
-    pub fn ask<S: State>(
-        context: &mut ApplyContext<'_, S>,
+    pub fn ask(
+        context: &mut ApplyContext<'_>,
         machine: &MachineId,
         change: &UserChange,
         needed: u64,
@@ -85,7 +85,7 @@ impl ChangePermit {
 
     /// Counts the change against the daily limit. Do not call this if the command first has to be resubmitted with a
     /// resealed secret, because the change has not been made yet.
-    pub fn use_up<S: State>(self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    pub fn use_up(self, context: &mut ApplyContext<'_>) -> Result<(), StateError> {
         if let Some(counter) = self.counter {
             let mut changes = UserChanges::read(context.state, &counter)?.unwrap_or_default();
             changes.slots.count(context.at);
@@ -96,8 +96,8 @@ impl ChangePermit {
 }
 
 /// Requests a permit as [`ChangePermit::for_other`] does, and consumes it at once. Returns whether the change is allowed.
-pub(crate) fn may_change<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn may_change(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     what: String,
 ) -> Result<bool, StateError> {
@@ -107,10 +107,7 @@ pub(crate) fn may_change<S: State>(
 
 /// While two-person control is on, an undo that would exceed the daily limit requires approval before it withdraws its
 /// first key.
-pub(crate) fn guard_undo<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    log: &ImportLog,
-) -> Result<(), ApplyError> {
+pub(crate) fn guard_undo(context: &mut ApplyContext<'_>, log: &ImportLog) -> Result<(), ApplyError> {
     let fits = match log.undone_at {
         None => {
             log.keys <= remaining_today(context, &counter_key(context, false))?
@@ -126,18 +123,18 @@ pub(crate) fn guard_undo<S: State>(
 }
 
 /// Whether the caller has the importer role and is not an enrolled device.
-pub(crate) fn is_importer<S: State>(context: &ApplyContext<'_, S>) -> bool {
+pub(crate) fn is_importer(context: &ApplyContext<'_>) -> bool {
     context.by().role == Role::Importer && context.command.source.device().is_none()
 }
 
 /// When the current import began, but at most a day ago, because an importer can reuse the ID of an old import.
-pub(crate) fn began_at<S: State>(context: &ApplyContext<'_, S>) -> Result<Timestamp, StateError> {
+pub(crate) fn began_at(context: &ApplyContext<'_>) -> Result<Timestamp, StateError> {
     let began = imports::log(context)?.map_or(context.at, |log| log.began_at);
     Ok(began.max(Timestamp(context.at.0.saturating_sub(DAY_MS))))
 }
 
 /// The period from the start of the current import until a request made now would expire.
-pub(super) fn waiting_time<S: State>(context: &ApplyContext<'_, S>) -> Result<WaitingTime, StateError> {
+pub(super) fn waiting_time(context: &ApplyContext<'_>) -> Result<WaitingTime, StateError> {
     Ok(WaitingTime {
         since: began_at(context)?,
         until: Timestamp(context.at.0.saturating_add(REQUEST_DAYS * DAY_MS)),
@@ -149,7 +146,7 @@ pub(super) fn other_change(what: String) -> UserChange {
     UserChange { other: [what].into(), ..UserChange::default() }
 }
 
-pub(super) fn deed_of<S: State>(context: &ApplyContext<'_, S>) -> RequestedAction {
+pub(super) fn deed_of(context: &ApplyContext<'_>) -> RequestedAction {
     match context.command.action.released() {
         Some(Action::Filing(Filing::Correct(Correction::UndoImport { import, .. }), _)) => {
             RequestedAction::UndoImport { import: *import }
@@ -159,12 +156,12 @@ pub(super) fn deed_of<S: State>(context: &ApplyContext<'_, S>) -> RequestedActio
 }
 
 /// The row key of the caller's daily counter. Changes of users and all other changes have separate counters.
-fn counter_key<S: State>(context: &ApplyContext<'_, S>, is_of_users: bool) -> Vec<u8> {
+fn counter_key(context: &ApplyContext<'_>, is_of_users: bool) -> Vec<u8> {
     [context.by().person().as_bytes(), if is_of_users { b"" } else { b"\0" }].concat()
 }
 
 /// How many more changes `counter` allows today.
-fn remaining_today<S: State>(context: &ApplyContext<'_, S>, counter: &[u8]) -> Result<u64, StateError> {
+fn remaining_today(context: &ApplyContext<'_>, counter: &[u8]) -> Result<u64, StateError> {
     let changes = UserChanges::read(context.state, counter)?.unwrap_or_default();
     Ok(USER_CHANGES_PER_DAY.saturating_sub(changes.slots.within(DAY_MS, context.at)))
 }

@@ -14,12 +14,12 @@ use crate::audit::AuditEvent;
 use crate::audit::journal::DegradedReveal;
 use crate::command::{ApprovalAsked, Reply, Revealed};
 use crate::reports::lookup;
+use crate::state::StateError;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{State, StateError};
 
 /// Creates a request, or adds computers to it until it is granted. Repeating the command changes nothing.
-pub(crate) fn ask<S: State>(context: &mut ApplyContext<'_, S>, asked: &AskMany) -> Result<Reply, ApplyError> {
+pub(crate) fn ask(context: &mut ApplyContext<'_>, asked: &AskMany) -> Result<Reply, ApplyError> {
     check_count("machines", asked.machines.len(), ASKED_PER_ENTRY_MAX)?;
     let policy = crate::policy::in_force(context.state)?;
     asked.check(context.state, &policy, (context.by(), &context.command.source))??;
@@ -32,10 +32,7 @@ pub(crate) fn ask<S: State>(context: &mut ApplyContext<'_, S>, asked: &AskMany) 
 ///
 /// These keys count neither against a reveal limit nor as recoveries of their computers, because an unusual number of
 /// recoveries would halt the agents of a group.
-pub(crate) fn show<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    page: &RevealMany,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn show(context: &mut ApplyContext<'_>, page: &RevealMany) -> Result<Reply, ApplyError> {
     let (by, at) = (context.by(), context.at);
     many::check_role(by)?;
     check_count("keys", page.keys.len(), PAGE_KEYS_MAX)?;
@@ -83,8 +80,8 @@ pub(crate) fn show<S: State>(
 }
 
 /// Remembers who has granted the request `id`.
-pub(crate) fn note_grant<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_grant(
+    context: &mut ApplyContext<'_>,
     id: RequestId,
     second: &Identity,
 ) -> Result<(), StateError> {
@@ -97,8 +94,8 @@ pub(crate) fn note_grant<S: State>(
 
 /// Counts a key of such a request that a node revealed without a quorum, and audits its approver. The caller must audit
 /// the reveal next.
-pub(crate) fn note_journalled<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_journalled(
+    context: &mut ApplyContext<'_>,
     reveal: &DegradedReveal,
 ) -> Result<(), StateError> {
     let grant = Wave::of(context.state)?.grants.into_iter().find(|(id, _)| Some(*id) == reveal.approval);
@@ -116,8 +113,8 @@ pub(crate) fn note_journalled<S: State>(
     count_shown_keys(context, 1, reveal.at.min(context.at))
 }
 
-fn count_shown_keys<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn count_shown_keys(
+    context: &mut ApplyContext<'_>,
     keys: usize,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {

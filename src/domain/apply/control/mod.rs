@@ -27,12 +27,12 @@ use crate::access::records::control::Control;
 use crate::command::Reply;
 use crate::latest::AddedEvent;
 use crate::policy::Operation;
+use crate::state::StateError;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
-use crate::state::{State, StateError};
 
 /// Switches two-person control on or off. Switching it off requires approval.
-pub(super) fn switch<S: State>(context: &mut ApplyContext<'_, S>, is_on: bool) -> Result<Reply, ApplyError> {
+pub(super) fn switch(context: &mut ApplyContext<'_>, is_on: bool) -> Result<Reply, ApplyError> {
     context.check_role_or_member(Operation::SetPolicy, "does not switch two-person control")?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
@@ -44,10 +44,7 @@ pub(super) fn switch<S: State>(context: &mut ApplyContext<'_, S>, is_on: bool) -
     requests::remember(context, Reply::Noted)
 }
 
-pub(in crate::apply) fn set<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    is_on: bool,
-) -> Result<(), StateError> {
+pub(in crate::apply) fn set(context: &mut ApplyContext<'_>, is_on: bool) -> Result<(), StateError> {
     if approvals::is_on(context.state)? != is_on {
         // Requests and approvals from before the switch must not be used under the new rules.
         endings::end_requests(context, |_| true)?;

@@ -19,7 +19,7 @@ use crate::machines::UserMachine;
 use crate::machines::inventory::InventoryRecord;
 use crate::policy::patterns::{self, PatternSet, PatternTargets};
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError};
 
 /// A name, domain or OU that an imported row gives to a computer.
 #[derive(Clone, Copy)]
@@ -49,8 +49,8 @@ impl Naming<'_> {
 
 /// For each of the `namings`, whether the caller may give it to the computer now. The keys of this import require
 /// approval under the matching patterns even while a naming itself awaits approval.
-pub(crate) fn may_name<S: State, const N: usize>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn may_name<const N: usize>(
+    context: &mut ApplyContext<'_>,
     computer: &mut Computer,
     namings: [Naming<'_>; N],
 ) -> Result<[bool; N], StateError> {
@@ -80,8 +80,8 @@ pub(crate) fn may_name<S: State, const N: usize>(
 }
 
 /// Like [`may_name`], for the first domain of a computer for which the caller has no [`AccessEdit`] open.
-pub(crate) fn may_give_domain<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn may_give_domain(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     domain: &str,
 ) -> Result<bool, StateError> {
@@ -94,8 +94,8 @@ pub(crate) fn may_give_domain<S: State>(
 
 /// Describes for the approver that the patterns `found` make existing keys require approval. `None` unless the computer
 /// has a key that is older than this import and requires no approval yet.
-pub(super) fn new_needs<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn new_needs(
+    context: &ApplyContext<'_>,
     id: &MachineId,
     demands: &ApprovalPatterns<'_>,
     found: &BTreeSet<String>,
@@ -117,8 +117,8 @@ pub(super) fn new_needs<S: State>(
 
 /// Whether an import may give a computer this OU or inventory record. If the computer leaves a group as a result, a
 /// help desk that is limited to that group loses access to it.
-pub(crate) fn may_regroup<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn may_regroup(
+    context: &mut ApplyContext<'_>,
     access: &MachineAccess,
     (unit, described): (&str, Option<&InventoryRecord>),
 ) -> Result<bool, StateError> {
@@ -148,8 +148,8 @@ pub(crate) fn may_regroup<S: State>(
 ///
 /// The links of a `leaver` are counted as a change of users, so that other links, which have their own counter, cannot
 /// delay the leaver's removal.
-pub(crate) fn may_link<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn may_link(
+    context: &mut ApplyContext<'_>,
     before: Option<&Person>,
     after: &Person,
     leaver: Option<&UserName>,

@@ -16,13 +16,13 @@ use crate::apply::access::access_of;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
 use crate::legacy;
+use crate::state::StateError;
 use crate::state::growth::AddedRow as _;
-use crate::state::{State, StateError};
 
 /// Stores with `key` why it requires approval now. Call this before the key is taken out of use or, with `is_leaving`,
 /// before it moves to another computer.
-pub(crate) fn keep_with_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn keep_with_key(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
     is_leaving: bool,
 ) -> Result<(), StateError> {
@@ -46,10 +46,7 @@ pub(crate) fn keep_with_key<S: State>(
 /// Call this before a merge or rename moves `key` to another computer. Under two-person control, one officer's claim
 /// does not prove that both are the same computer, so an approval for many keys that lists the other computer must not
 /// cover this key.
-pub(crate) fn note_former_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-) -> Result<(), StateError> {
+pub(crate) fn note_former_machine(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
     if context.by().role == Role::Officer && crate::access::records::control::is_on(context.state)? {
         let mut past = KeyPast::of(context.state, key.id)?;
         add_machine(&mut past, key);
@@ -67,8 +64,8 @@ fn add_machine(past: &mut KeyPast, key: &KeyRecord) {
 
 /// Stores with the computer the approval patterns of users whose assignments are being dropped. Call this before
 /// `computer` replaces a row that had the assignments `before`.
-pub(crate) fn keep_with_machine<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(crate) fn keep_with_machine(
+    context: &ApplyContext<'_>,
     computer: &mut Computer,
     before: &[Assignment],
 ) -> Result<(), StateError> {
@@ -93,8 +90,8 @@ pub(crate) fn keep_with_machine<S: State>(
 }
 
 /// Stores with the computer the approval patterns that match `user`, whose assignment has this `end`.
-pub(crate) fn keep_user<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(crate) fn keep_user(
+    context: &ApplyContext<'_>,
     computer: &mut Computer,
     demands: &ApprovalPatterns<'_>,
     (user, end): (&UserName, (Timestamp, EndCause)),
@@ -112,10 +109,10 @@ pub(crate) fn keep_user<S: State>(
 
 /// Runs `change`, which may link or unlink `names`, and stores with each name the approval patterns that no longer
 /// match it.
-pub(crate) fn keep_with_names<'a, S: State>(
-    context: &mut ApplyContext<'a, S>,
+pub(crate) fn keep_with_names<'a>(
+    context: &mut ApplyContext<'a>,
     names: &[UserName],
-    change: impl FnOnce(&mut ApplyContext<'a, S>),
+    change: impl FnOnce(&mut ApplyContext<'a>),
 ) -> Result<(), StateError> {
     let policy = crate::policy::in_force(context.state)?;
     let demands = ApprovalPatterns::of(&policy);
@@ -142,10 +139,7 @@ pub(crate) fn keep_with_names<'a, S: State>(
 
 /// Deletes the approval patterns that `names` retain from former links, for example after a wrong import. Returns
 /// whether there were any.
-pub(crate) fn forget_links<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    names: &[UserName],
-) -> Result<bool, ApplyError> {
+pub(crate) fn forget_links(context: &mut ApplyContext<'_>, names: &[UserName]) -> Result<bool, ApplyError> {
     let mut marked = BTreeSet::new();
     for name in names {
         marked.extend(FormerLinks::read(context.state, &FormerLinks::row_key(name))?.map(|_| name.clone()));

@@ -14,8 +14,8 @@ use crate::audit::lookup::AUDIT_PAGE_MAX;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::cluster::recipients::OfflineRecipients;
 use crate::reports::lookup;
+use crate::state::StateError;
 use crate::state::growth::AddedRow as _;
-use crate::state::{State, StateError};
 
 /// The maximum number of audit records that the upgrade reads. An officer must repeat any older request.
 const READ_RECORDS_MAX: u64 = 50_000;
@@ -28,9 +28,7 @@ struct EarlierRequest {
 }
 
 /// Queues the purges and recipients that still wait for a second officer.
-pub(in crate::apply) fn queue_earlier_requests<S: State>(
-    context: &mut ApplyContext<'_, S>,
-) -> Result<(), StateError> {
+pub(in crate::apply) fn queue_earlier_requests(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let mut requests: Vec<Request> = Vec::new();
     for asked in read_trail(context)? {
         let is_same = |request: &Request| request.deed == asked.deed && request.asked_by == asked.by;
@@ -65,7 +63,7 @@ pub(in crate::apply) fn queue_earlier_requests<S: State>(
 }
 
 /// The requests in the newest audit records, except those cancelled by a later revocation, name release or restore.
-fn read_trail<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<EarlierRequest>, StateError> {
+fn read_trail(context: &ApplyContext<'_>) -> Result<Vec<EarlierRequest>, StateError> {
     let (mut after, mut pending) =
         (context.heads.audit.sequence.saturating_sub(READ_RECORDS_MAX), Vec::new());
     while let page = AuditRecord::after(context.state, after, AUDIT_PAGE_MAX)?
@@ -106,7 +104,7 @@ fn read_trail<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<EarlierRequ
     Ok(pending)
 }
 
-fn still_waits<S: State>(context: &ApplyContext<'_, S>, asked: &EarlierRequest) -> Result<bool, StateError> {
+fn still_waits(context: &ApplyContext<'_>, asked: &EarlierRequest) -> Result<bool, StateError> {
     if let RequestedAction::AddRecipient { recipient } = &asked.deed {
         let OfflineRecipients(recipients) = OfflineRecipients::read(context.state, context.at)?;
         return Ok(recipients.iter().any(|entry| {

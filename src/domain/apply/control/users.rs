@@ -20,8 +20,8 @@ use crate::apply::machines::changes::ChangedMachines;
 use crate::keys::KeyRecord;
 use crate::latest::{AddedEvent, Denial};
 use crate::reports::lookup;
+use crate::state::StateError;
 use crate::state::growth::{AddedRow as _, Grown};
-use crate::state::{State, StateError};
 
 /// The changes that the imported rows of one command have made to users and their computers.
 #[derive(Default)]
@@ -44,10 +44,7 @@ pub(crate) struct UsersBefore {
 
 impl UsersBefore {
     /// `None` up to feature level 12, which neither limits nor audits imported users.
-    pub fn of<S: State>(
-        context: &ApplyContext<'_, S>,
-        computer: &Computer,
-    ) -> Result<Option<Self>, StateError> {
+    pub fn of(context: &ApplyContext<'_>, computer: &Computer) -> Result<Option<Self>, StateError> {
         if computer.is_level_12 {
             return Ok(None);
         }
@@ -67,11 +64,7 @@ impl UsersBefore {
 
     /// Accepts the change of users in `computer`, or rolls it back if it has to wait for approval. Returns whether it was
     /// accepted.
-    pub fn settle<S: State>(
-        self,
-        context: &mut ApplyContext<'_, S>,
-        computer: &mut Computer,
-    ) -> Result<bool, StateError> {
+    pub fn settle(self, context: &mut ApplyContext<'_>, computer: &mut Computer) -> Result<bool, StateError> {
         computer.end_expired(context.at);
         let after = users_of(computer);
         let mut change =
@@ -118,9 +111,9 @@ impl UsersBefore {
     }
 
     /// Like [`new_needs`], for the approval patterns that match the newly assigned users in `computer`.
-    fn needs_by_new_users<S: State>(
+    fn needs_by_new_users(
         &self,
-        context: &ApplyContext<'_, S>,
+        context: &ApplyContext<'_>,
         computer: &Computer,
     ) -> Result<Option<String>, StateError> {
         let Some((before, _)) = self.rows.as_deref() else { return Ok(None) };
@@ -145,17 +138,13 @@ impl UsersBefore {
     }
 
     /// Whether the caller may end all assignments by retiring the computer.
-    pub fn may_end<S: State>(
-        &self,
-        context: &mut ApplyContext<'_, S>,
-        machine: &MachineId,
-    ) -> Result<bool, StateError> {
+    pub fn may_end(&self, context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<bool, StateError> {
         self.allow(context, machine, UserChange { ended: self.users.clone(), ..UserChange::default() }, false)
     }
 
-    fn allow<S: State>(
+    fn allow(
         &self,
-        context: &mut ApplyContext<'_, S>,
+        context: &mut ApplyContext<'_>,
         machine: &MachineId,
         users: UserChange,
         adds_need: bool,
@@ -177,8 +166,8 @@ impl UsersBefore {
 
 /// Records whether the `user` in the imported row of `key` was accepted. While that user awaits approval, the
 /// computer's current users do not get a new key, and the key requires approval as if the user had been assigned.
-pub(crate) fn note_user_of_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_user_of_key(
+    context: &mut ApplyContext<'_>,
     (key, is_new): (&KeyRecord, bool),
     user: &UserName,
     is_allowed: bool,
@@ -200,7 +189,7 @@ pub(crate) fn note_user_of_key<S: State>(
 
 /// Audits the user changes of this command. They are split over several records if one line would be too long for an
 /// audit export.
-pub(crate) fn audit<S: State>(context: &mut ApplyContext<'_, S>) {
+pub(crate) fn audit(context: &mut ApplyContext<'_>) {
     let mut rest = std::mem::take(&mut context.imported.changed);
     while !rest.is_empty() {
         let mut bytes = 0;
@@ -217,8 +206,8 @@ pub(crate) fn audit<S: State>(context: &mut ApplyContext<'_, S>) {
 
 /// The keys that the current users got in `before` but no longer get in `access`, because they now belong to an earlier
 /// owner.
-fn newly_closed<S: State>(
-    context: &ApplyContext<'_, S>,
+fn newly_closed(
+    context: &ApplyContext<'_>,
     access: &MachineAccess,
     before: &MachineAccess,
 ) -> Result<Vec<KeyRecord>, StateError> {

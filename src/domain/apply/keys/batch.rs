@@ -12,7 +12,7 @@ use crate::access::updates::import::owner_changes::OwnerChange;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::machines::MachineRecord;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// What a command remembers from one key to the next. None of it is stored.
 #[derive(Default)]
@@ -35,9 +35,9 @@ struct PostponedWork {
 
 /// Runs `steps`, and then the postponed work of each computer. That work is also done after an error, because the steps
 /// before the error stay in effect.
-pub(crate) fn run<'a, S: State, T, E: From<StateError>>(
-    context: &mut ApplyContext<'a, S>,
-    steps: impl FnOnce(&mut ApplyContext<'a, S>) -> Result<T, E>,
+pub(crate) fn run<'a, T, E: From<StateError>>(
+    context: &mut ApplyContext<'a>,
+    steps: impl FnOnce(&mut ApplyContext<'a>) -> Result<T, E>,
 ) -> Result<T, E> {
     context.batch.postponed = Some(BTreeMap::new());
     let result = steps(context);
@@ -49,8 +49,8 @@ pub(crate) fn run<'a, S: State, T, E: From<StateError>>(
 
 /// Closes the keys of the computer's previous owners, so that later users do not get them. This happens now, or at the
 /// end of a command that postpones work.
-pub(crate) fn owners_changed<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn owners_changed(
+    context: &mut ApplyContext<'_>,
     edit: &mut AccessEdit,
 ) -> Result<(), StateError> {
     let changes = edit.access.changes_of_owner();
@@ -64,10 +64,7 @@ pub(crate) fn owners_changed<S: State>(
 }
 
 /// Recomputes what depends on all keys of a computer, now or at the end of the command.
-pub(crate) fn keys_changed<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<(), StateError> {
+pub(crate) fn keys_changed(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<(), StateError> {
     let Some(postponed) = &mut context.batch.postponed else {
         return recompute(
             context,
@@ -81,16 +78,12 @@ pub(crate) fn keys_changed<S: State>(
 
 /// Does the postponed work of a computer now. Call this before keys are archived or the computer is merged, because the
 /// work needs the keys and users as they are. No [`AccessEdit`] may be open.
-pub(crate) fn flush<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
+pub(crate) fn flush(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<(), StateError> {
     let work = context.batch.postponed.as_mut().and_then(|postponed| postponed.remove(id));
     work.map_or(Ok(()), |work| recompute(context, id, work))
 }
 
-fn recompute<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-    work: PostponedWork,
-) -> Result<(), StateError> {
+fn recompute(context: &mut ApplyContext<'_>, id: &MachineId, work: PostponedWork) -> Result<(), StateError> {
     let machine: MachineRecord = context.state.required(&id.row_key())?;
     let mut edit = AccessEdit::without_caller(context, &machine)?;
     if work.has_changed_keys {

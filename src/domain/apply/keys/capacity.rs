@@ -21,7 +21,7 @@ use crate::apply::ApplyContext;
 use crate::keys::rotation::{MachineKeyState, key_of};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use crate::legacy;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 
 /// Replaced keys are archived whenever the number of unarchived keys is a multiple of this.
 const ARCHIVE_INTERVAL_KEYS: usize = 32;
@@ -30,10 +30,7 @@ const ARCHIVE_INTERVAL_KEYS: usize = 32;
 const ARCHIVED_PER_DAY_MAX: u64 = 4_096;
 
 /// The keys of a computer that are not archived.
-pub(crate) fn unarchived<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<Vec<MachineKey>, StateError> {
+pub(crate) fn unarchived(context: &ApplyContext<'_>, id: &MachineId) -> Result<Vec<MachineKey>, StateError> {
     context.state.rows(&MachineKey::prefix(id), None, KEYS_PER_MACHINE_MAX)
 }
 
@@ -41,10 +38,7 @@ pub(crate) fn unarchived<S: State>(
 ///
 /// If a computer has many keys, a command counts them once, and again only when it has used up the free slots. The
 /// count stays right only if the command reserves a slot here for every key that it adds.
-pub(crate) fn reserve_slot<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<bool, StateError> {
+pub(crate) fn reserve_slot(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<bool, StateError> {
     let free = match context.batch.free_slots.remove(id) {
         Some(free) => free,
         None => {
@@ -67,8 +61,8 @@ pub(crate) fn reserve_slot<S: State>(
 
 /// Archives old keys if that is due, and returns whether one more key fits. `keys` are the unarchived keys of one
 /// computer, and are updated.
-pub(crate) fn archive_if_due<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn archive_if_due(
+    context: &mut ApplyContext<'_>,
     keys: &mut Vec<MachineKey>,
 ) -> Result<bool, StateError> {
     let has_free_slot = |keys: &Vec<MachineKey>| keys.len() < KEYS_PER_MACHINE_MAX;
@@ -114,8 +108,8 @@ pub(crate) fn archive_if_due<S: State>(
 }
 
 /// Adds a key to its computer's archive. The caller deletes the key's [`MachineKey`] row.
-pub(crate) fn archive<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn archive(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     key_id: KeyId,
 ) -> Result<(), StateError> {
@@ -124,17 +118,13 @@ pub(crate) fn archive<S: State>(
     Ok(())
 }
 
-fn last_number<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Result<u64, StateError> {
+fn last_number(context: &ApplyContext<'_>, id: &MachineId) -> Result<u64, StateError> {
     let last: Vec<OlderKey> = context.state.rows(&OlderKey::prefix(id), None, 1)?;
     Ok(last.first().map_or(0, |row| row.number))
 }
 
 /// Whether at least `count` keys of the computer were archived within the last day.
-fn has_archived_today<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: &MachineId,
-    count: u64,
-) -> Result<bool, StateError> {
+fn has_archived_today(context: &ApplyContext<'_>, id: &MachineId, count: u64) -> Result<bool, StateError> {
     let Some(number) = (last_number(context, id)? + 1).checked_sub(count).filter(|number| *number > 0) else {
         return Ok(false);
     };

@@ -16,7 +16,7 @@ use crate::keys::{KeyRecord, MachineKey};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// An escrow is compared with at most this many copies, the newest. A thousand clones of one image must not cost a
 /// million reads.
@@ -25,8 +25,8 @@ const COMPARED_MAX: usize = 16;
 const INDEXED_PER_ENTRY: usize = 512;
 
 /// The newest keys that have `secret`.
-pub(crate) fn newest<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(crate) fn newest(
+    context: &ApplyContext<'_>,
     secret: &SecretRecord,
 ) -> Result<Vec<KeyRecord>, StateError> {
     let ids = &secret.keys[secret.keys.len().saturating_sub(COMPARED_MAX)..];
@@ -34,8 +34,8 @@ pub(crate) fn newest<S: State>(
 }
 
 /// The unarchived keys of `machine` that have this fingerprint, in the order of their ids.
-pub(crate) fn unarchived_on<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(crate) fn unarchived_on(
+    context: &ApplyContext<'_>,
     machine: &MachineId,
     fingerprint: Fingerprint,
 ) -> Result<Vec<MachineKey>, StateError> {
@@ -57,8 +57,8 @@ pub(crate) fn unarchived_on<S: State>(
 
 /// Adds a key that was stored or sent again to the index of secrets. If the secret has been revealed, the key is marked
 /// as disclosed.
-pub(crate) fn note<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note(
+    context: &mut ApplyContext<'_>,
     id: KeyId,
     fingerprint: Fingerprint,
 ) -> Result<(), StateError> {
@@ -81,8 +81,8 @@ fn add(secret: &mut SecretRecord, id: KeyId) {
 }
 
 /// Records that the secret of `key` was revealed at the time `at`, and marks every copy as disclosed.
-pub(crate) fn disclose<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn disclose(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<(), StateError> {
@@ -103,8 +103,8 @@ pub(crate) fn disclose<S: State>(
 }
 
 /// Updates the index of secrets after `key` has got the id `new`, or has been purged if that is `None`.
-pub(crate) fn replace<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn replace(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
     new: Option<KeyId>,
 ) -> Result<(), StateError> {
@@ -123,8 +123,8 @@ pub(crate) fn is_live(key: &KeyRecord) -> bool {
 }
 
 /// Marks the copies of a secret as shared if they are in use on two computers, and unmarks the others.
-pub(crate) fn update_shared_marks<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn update_shared_marks(
+    context: &mut ApplyContext<'_>,
     fingerprint: Fingerprint,
 ) -> Result<(), StateError> {
     let mut copies = Vec::new();
@@ -150,10 +150,7 @@ pub(crate) fn update_shared_marks<S: State>(
 
 /// Adds the next keys from older releases to the index of secrets. No key changes: if a secret was revealed before the
 /// upgrade, a copy is marked as disclosed when it is next sent.
-pub(crate) fn index<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    after: Option<KeyId>,
-) -> Result<(), StateError> {
+pub(crate) fn index(context: &mut ApplyContext<'_>, after: Option<KeyId>) -> Result<(), StateError> {
     let keys = lookup::keys_after(context.state, after, INDEXED_PER_ENTRY)?;
     match keys.get(INDEXED_PER_ENTRY - 1) {
         Some(last) => context.state.put(&IndexProgress { after: last.id }),
@@ -173,7 +170,7 @@ pub(crate) fn index<S: State>(
 }
 
 /// Indexes the next keys, and returns whether the index was still incomplete.
-pub(crate) fn index_more<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
+pub(crate) fn index_more(context: &mut ApplyContext<'_>) -> Result<bool, StateError> {
     let Some(IndexProgress { after }) = context.state.row(ONLY_ROW)? else { return Ok(false) };
     index(context, Some(after)).map(|()| true)
 }

@@ -18,7 +18,7 @@ use crate::command::filing::SealingRequest;
 use crate::command::{Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Reply};
 use crate::legacy;
 use crate::policy::Operation;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
 /// Most escrows in one command. More would gain little, and later commands have to wait for all of them.
 pub const ESCROWS_PER_ENTRY_MAX: usize = 256;
@@ -26,10 +26,7 @@ pub const ESCROWS_PER_ENTRY_MAX: usize = 256;
 /// largest command.
 pub const ESCROWS_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    escrows: &[BatchedEscrow],
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, escrows: &[BatchedEscrow]) -> Result<Reply, ApplyError> {
     check(context, escrows.iter().map(|batched| &batched.escrow))?;
     imports::begin(context)?;
     let import = (!legacy::IMPORT_IS_CONTACT.holds(context.state)?).then_some(context.command.request);
@@ -39,8 +36,8 @@ pub(crate) fn apply<S: State>(
     apply_all(context, offers)
 }
 
-pub(crate) fn apply_imported<'k, S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply_imported<'k>(
+    context: &mut ApplyContext<'_>,
     keys: impl ExactSizeIterator<Item = (&'k ImportedKey, RowNotes)> + Clone,
 ) -> Result<Reply, ApplyError> {
     check(context, keys.clone().map(|(key, _)| &key.escrow))?;
@@ -52,8 +49,8 @@ pub(crate) fn apply_imported<'k, S: State>(
     apply_all(context, offers)
 }
 
-fn apply_all<'k, S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn apply_all<'k>(
+    context: &mut ApplyContext<'_>,
     offers: impl Iterator<Item = (RequestId, Offer<'k>)>,
 ) -> Result<Reply, ApplyError> {
     let answers = batch::run(context, |context| {
@@ -63,10 +60,7 @@ fn apply_all<'k, S: State>(
 }
 
 /// Counts the new keys, and builds the reply. The reply asks for no more sealings than the next command can hold.
-fn reply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    mut answers: Vec<EscrowAnswer>,
-) -> Result<Reply, ApplyError> {
+fn reply(context: &mut ApplyContext<'_>, mut answers: Vec<EscrowAnswer>) -> Result<Reply, ApplyError> {
     let (mut new_keys, mut bytes) = (0, 0);
     for answer in &mut answers {
         match answer {
@@ -83,8 +77,8 @@ fn reply<S: State>(
     Ok(Reply::EscrowedMany(answers))
 }
 
-fn check<'a, S: State>(
-    context: &ApplyContext<'_, S>,
+fn check<'a>(
+    context: &ApplyContext<'_>,
     escrows: impl ExactSizeIterator<Item = &'a Escrow>,
 ) -> Result<(), ApplyError> {
     context.check_role(Operation::EscrowMany, "may not import keys and machines")?;
@@ -99,8 +93,8 @@ fn check<'a, S: State>(
 }
 
 /// Applies one escrow as if it had come in a command of its own.
-fn apply_one<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn apply_one(
+    context: &mut ApplyContext<'_>,
     request: RequestId,
     offer: &Offer<'_>,
 ) -> Result<EscrowAnswer, StateError> {

@@ -24,7 +24,7 @@ use crate::reports::lookup;
 use crate::salvage::HELD_INDEFINITELY;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 
 /// Most rivals that are linked to one id. A *rival* is a key that was sent with this id, but is stored under another.
 /// Further rivals can still be found through their computers.
@@ -35,8 +35,8 @@ const RIVALS_MAX: usize = 32;
 ///
 /// Fails with [`ApplyError::Unsealed`] if any sealing is missing. The error asks for all of them, because the next
 /// command brings only what is asked for.
-pub(crate) fn sealed_for<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(crate) fn sealed_for(
+    context: &ApplyContext<'_>,
     moves: Vec<(&KeyRecord, KeyPlace)>,
 ) -> Result<Vec<KeyRecord>, ApplyError> {
     let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
@@ -73,8 +73,8 @@ pub(crate) fn for_each<T>(
 }
 
 /// Moves a key to the place `to`, and returns the moved key. The id in `to` must be the key's own, or unused.
-pub(crate) fn move_to_place<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn move_to_place(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
     to: KeyPlace,
 ) -> Result<KeyRecord, ApplyError> {
@@ -87,8 +87,8 @@ pub(crate) fn move_to_place<S: State>(
 }
 
 /// The place of `key` under an unused id. A salvage looks for the secret under the same id.
-pub(crate) fn place_under_free_id<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(crate) fn place_under_free_id(
+    context: &ApplyContext<'_>,
     key: &KeyRecord,
 ) -> Result<KeyPlace, StateError> {
     let mut key_id = key.id.beside(&key.fingerprint);
@@ -101,8 +101,8 @@ pub(crate) fn place_under_free_id<S: State>(
 }
 
 /// Frees the id of `holder`, and gives it to `rival` if there is one. Returns the holder under its new id.
-pub(crate) fn free_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn free_id(
+    context: &mut ApplyContext<'_>,
     holder: &KeyRecord,
     rival: Option<&KeyRecord>,
 ) -> Result<KeyRecord, ApplyError> {
@@ -116,11 +116,7 @@ pub(crate) fn free_id<S: State>(
 }
 
 /// Moves a key and updates the records that refer to it. The move is audited unless only the volume changes.
-fn move_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    old: &KeyRecord,
-    new: &KeyRecord,
-) -> Result<(), StateError> {
+fn move_key(context: &mut ApplyContext<'_>, old: &KeyRecord, new: &KeyRecord) -> Result<(), StateError> {
     let is_same_machine = old.machine == new.machine;
     if !is_same_machine {
         need::keep_with_key(context, old, true)?;
@@ -151,8 +147,8 @@ fn move_key<S: State>(
 }
 
 /// Replaces the rows of `old` by those of `new`, which is the same key in another place.
-pub(crate) fn store<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn store(
+    context: &mut ApplyContext<'_>,
     old: &KeyRecord,
     new: &KeyRecord,
 ) -> Result<(), StateError> {
@@ -186,8 +182,8 @@ pub(crate) fn store<S: State>(
 
 /// Removes a key from its computer's index, and deletes the key's requests for approval, which were made for that
 /// place. Returns whether the key was archived.
-pub(crate) fn detach_from_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn detach_from_machine(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
 ) -> Result<bool, StateError> {
     for approval in context.state.rows::<Approval>(&key.id.row_key(), None, APPROVALS_MAX)? {
@@ -215,11 +211,7 @@ pub(crate) fn detach_from_machine<S: State>(
 
 /// Moves the rows under the id of `old` to `key_id`. The list of rivals stays under the id that the rivals were sent
 /// with.
-fn change_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    old: &KeyRecord,
-    key_id: KeyId,
-) -> Result<(), StateError> {
+fn change_id(context: &mut ApplyContext<'_>, old: &KeyRecord, key_id: KeyId) -> Result<(), StateError> {
     holds::change_id(context, old.id, key_id)?;
     let row = old.id.row_key();
     if let Some(history) = context.state.row::<KeyHistory>(&row)? {
@@ -248,7 +240,7 @@ fn change_id<S: State>(
 }
 
 /// Deletes the rows under a key id.
-pub(crate) fn delete_rows<S: State>(context: &mut ApplyContext<'_, S>, id: KeyId) {
+pub(crate) fn delete_rows(context: &mut ApplyContext<'_>, id: KeyId) {
     let row = id.row_key();
     context.state.delete::<KeyRecord>(&row);
     context.state.delete::<KeyHistory>(&row);
@@ -257,11 +249,7 @@ pub(crate) fn delete_rows<S: State>(context: &mut ApplyContext<'_, S>, id: KeyId
 }
 
 /// Records that the key `rival` was sent with the id `id`.
-pub(crate) fn link_rival<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: KeyId,
-    rival: KeyId,
-) -> Result<(), StateError> {
+pub(crate) fn link_rival(context: &mut ApplyContext<'_>, id: KeyId, rival: KeyId) -> Result<(), StateError> {
     list_rival(context, id, rival)?;
     let sources = KeySources::read(context.state, rival)?;
     context.state.put(&KeySources { stands_for: Some(id), ..sources });
@@ -269,11 +257,7 @@ pub(crate) fn link_rival<S: State>(
 }
 
 /// Lets a search for `id` find the key `rival` too.
-pub(crate) fn list_rival<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: KeyId,
-    rival: KeyId,
-) -> Result<(), StateError> {
+pub(crate) fn list_rival(context: &mut ApplyContext<'_>, id: KeyId, rival: KeyId) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, id)?;
     sources.rivals.push(rival);
     sources.rivals.drain(..sources.rivals.len().saturating_sub(RIVALS_MAX));
@@ -291,8 +275,8 @@ pub(crate) enum Verdict {
 }
 
 /// Changes the state of a stored key, and audits that.
-pub(crate) fn change_state<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn change_state(
+    context: &mut ApplyContext<'_>,
     key_id: KeyId,
     verdict: Verdict,
     reason: &str,

@@ -21,8 +21,8 @@ use crate::command::{Reply, Reseal, ResealedKey};
 use crate::keys::KeyRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::State;
 use crate::state::rows::ONLY_ROW;
+use crate::state::{RowsExt as _, StateExt as _};
 
 /// Most keys that a step covers.
 pub const RESEAL_ROWS_MAX: u32 = 256;
@@ -42,7 +42,7 @@ pub fn sealed_digest(key: &KeyRecord) -> [u8; 32] {
     }
 }
 
-pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>, step: &Reseal) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, step: &Reseal) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reseal, "does not seal keys anew")?;
     if !(1..=RESEAL_ROWS_MAX).contains(&step.rows) {
         return Err(Invalid::new("rows", format!("1 to {RESEAL_ROWS_MAX}, not {}", step.rows)).into());
@@ -70,10 +70,7 @@ pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>, step: &Reseal) 
 }
 
 /// The pass that `step` begins or continues. A repeated step is refused, since the pass has moved on.
-fn begin_or_continue_pass<S: State>(
-    context: &ApplyContext<'_, S>,
-    step: &Reseal,
-) -> Result<ResealRecord, ApplyError> {
+fn begin_or_continue_pass(context: &ApplyContext<'_>, step: &Reseal) -> Result<ResealRecord, ApplyError> {
     let key_version = step.key_version;
     let pass = lookup::resealing(context.state)?.filter(|pass| pass.key_version == key_version);
     match (pass, step.after) {
@@ -118,8 +115,8 @@ pub(crate) fn with_new_sealing(key: KeyRecord, resealed: &ResealedKey, current: 
 ///
 /// A lagging replica, a snapshot or a backup may still hold keys under older data keys, but each also holds the keyring
 /// of its own time.
-pub(crate) fn apply_drop<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply_drop(
+    context: &mut ApplyContext<'_>,
     keyring: &KeyringRecord,
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reseal, "does not seal keys anew")?;

@@ -14,7 +14,7 @@ use crate::access::records::labels::MachineLabel;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Command;
 use crate::legacy;
-use crate::state::growth::{AddedRow, Cascading};
+use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
 
@@ -43,7 +43,7 @@ impl ImportChanges {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn of<R: Rows>(rows: &R, import: RequestId) -> Result<Self, StateError> {
+    pub fn of(rows: &dyn Rows, import: RequestId) -> Result<Self, StateError> {
         Ok(Self::read(rows, &import.row_key())?.unwrap_or_default())
     }
 }
@@ -57,7 +57,7 @@ pub(crate) struct ChangedMachines {
 }
 
 /// Adds the changes of this command to those of its import.
-pub(crate) fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+pub(crate) fn count(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let Some(import) = context.import else { return Ok(()) };
     let (machines, users) = (&context.imported.machines, &context.imported.changed);
     let is_unchanged = machines.added.is_empty() && machines.retired == 0 && users.is_empty();
@@ -94,13 +94,12 @@ impl Command {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn foresee<S: State>(
+    pub fn foresee(
         &self,
-        copy: &mut S,
+        copy: &mut dyn State,
         position: LogPosition,
         rows: Vec<ForeseenRow>,
     ) -> Result<(), StateError> {
-        let copy = &mut Cascading(copy);
         Control::delete(copy, ONLY_ROW);
         let foreseen = ApplyContext::begin(copy, position, self).and_then(|(mut context, _)| {
             imports::begin(&mut context)?;

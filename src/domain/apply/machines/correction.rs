@@ -19,12 +19,8 @@ use crate::keys::sources::{KeySources, Withdrawal};
 use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::State;
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    correction: &Correction,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, correction: &Correction) -> Result<Reply, ApplyError> {
     check(correction)?;
     if let Correction::UndoImport { import, keys, machines } = correction {
         return undo::apply(context, *import, keys, machines);
@@ -86,22 +82,19 @@ fn check(correction: &Correction) -> Result<(), Invalid> {
     if count <= REFILED_PER_ENTRY_MAX { Ok(()) } else { Err(too_many()) }
 }
 
-fn known_machine<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<MachineRecord, ApplyError> {
+fn known_machine(context: &ApplyContext<'_>, id: &MachineId) -> Result<MachineRecord, ApplyError> {
     Ok(lookup::machine(context.state, id)?
         .ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")))?)
 }
 
-fn stored_key<S: State>(context: &ApplyContext<'_, S>, id: KeyId) -> Result<KeyRecord, ApplyError> {
+fn stored_key(context: &ApplyContext<'_>, id: KeyId) -> Result<KeyRecord, ApplyError> {
     Ok(lookup::key(context.state, id)?.ok_or_else(|| Refusal::NotFound(format!("no key {id} is kept")))?)
 }
 
-fn change_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn change_machine(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
-    change: impl FnOnce(&mut ApplyContext<'_, S>, &mut AccessEdit) -> Result<(), ApplyError>,
+    change: impl FnOnce(&mut ApplyContext<'_>, &mut AccessEdit) -> Result<(), ApplyError>,
 ) -> Result<(), ApplyError> {
     let mut edit = AccessEdit::without_caller(context, &known_machine(context, id)?)?;
     change(context, &mut edit)?;
@@ -110,10 +103,10 @@ fn change_machine<S: State>(
 
 /// Applies `change` to a key, and then checks whether its computer is still [in doubt](crate::access::records::renames),
 /// because this may have been the last key that an officer had to review.
-fn change_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn change_key(
+    context: &mut ApplyContext<'_>,
     id: KeyId,
-    change: impl FnOnce(&mut ApplyContext<'_, S>, KeyRecord) -> Result<(), ApplyError>,
+    change: impl FnOnce(&mut ApplyContext<'_>, KeyRecord) -> Result<(), ApplyError>,
 ) -> Result<(), ApplyError> {
     let key = stored_key(context, id)?;
     let machine = key.machine.clone();
@@ -121,11 +114,7 @@ fn change_key<S: State>(
     Ok(freed_names::end_doubt_if_resolved(context, &machine)?)
 }
 
-fn rename<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-    to: &MachineId,
-) -> Result<(), ApplyError> {
+fn rename(context: &mut ApplyContext<'_>, id: &MachineId, to: &MachineId) -> Result<(), ApplyError> {
     known_machine(context, id)?;
     to.check_is_one()?;
     if to.is_stand_in() {
@@ -151,11 +140,7 @@ fn rename<S: State>(
     }
 }
 
-fn move_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-    to: &MachineId,
-) -> Result<(), ApplyError> {
+fn move_key(context: &mut ApplyContext<'_>, key: &KeyRecord, to: &MachineId) -> Result<(), ApplyError> {
     to.check_is_one()?;
     let machine = machine::resolve_and_note(context, to, "")?;
     if machine == key.machine {
@@ -187,7 +172,7 @@ fn move_key<S: State>(
 }
 
 /// Accepts a key. A disputed or withdrawn key is put into use, under the id with which it was sent.
-fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> Result<(), ApplyError> {
+fn restore(context: &mut ApplyContext<'_>, mut key: KeyRecord) -> Result<(), ApplyError> {
     if !key.state.is_disputed_or_withdrawn() {
         return restore_withheld(context, key);
     }
@@ -217,7 +202,7 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
 
 /// Accepts a key that is already in use. This only has an effect if the key is withheld, [held](holds) or [in
 /// doubt](crate::access::records::renames).
-fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
+fn restore_withheld(context: &mut ApplyContext<'_>, key: KeyRecord) -> Result<(), ApplyError> {
     let mut edit = AccessEdit::without_caller(context, &known_machine(context, &key.machine)?)?;
     let was_in_doubt = edit.access.usage.renames.accept(key.id, context.at);
     let (key_id, machine, state) = (key.id, key.machine.clone(), key.state);
@@ -241,7 +226,7 @@ fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord)
 }
 
 /// Requests a rotation by marking the computer's current keys as revealed, which every agent version understands.
-fn rotate<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineRecord) -> Result<(), ApplyError> {
+fn rotate(context: &mut ApplyContext<'_>, machine: &MachineRecord) -> Result<(), ApplyError> {
     let (access, keys) = (access_of(context, &machine.id)?, keys_of(context.state, machine)?);
     let to_rotate: Vec<KeyId> = access.current_keys(&keys).map(|current| current.key.id).collect();
     if to_rotate.is_empty() {

@@ -14,14 +14,14 @@ use crate::legacy;
 use crate::machines::reported::ComplianceRecord;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX, UserMachine};
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// The time at which imported users count as seen: before all users that a device or an escrow named.
 const NEVER_SEEN: Timestamp = Timestamp(0);
 
 /// Creates the record of a computer that is first seen at `at`. The caller must write it.
-pub(super) fn new_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn new_machine(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     at: Timestamp,
 ) -> Result<MachineRecord, StateError> {
@@ -34,8 +34,8 @@ pub(super) fn new_machine<S: State>(
 }
 
 /// Stores one row of an import. The row's users are added to the computer's list until that is full.
-pub(super) fn import_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn import_machine(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     imported: &ImportedMachine,
 ) -> Result<ImportOutcome, StateError> {
@@ -58,8 +58,8 @@ pub(super) fn import_machine<S: State>(
 }
 
 /// Moves everything except the keys from the computer `from` to `into`, and deletes `from`.
-pub(super) fn join_rest<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn join_rest(
+    context: &mut ApplyContext<'_>,
     from: MachineRecord,
     into: &MachineId,
 ) -> Result<(), StateError> {
@@ -70,8 +70,8 @@ pub(super) fn join_rest<S: State>(
 }
 
 /// Adds users to a computer, and updates the index from users to computers. The caller must write `machine`.
-pub(crate) fn note_users<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_users(
+    context: &mut ApplyContext<'_>,
     machine: &mut MachineRecord,
     users_seen: Vec<(UserName, Timestamp)>,
 ) {
@@ -86,10 +86,7 @@ pub(crate) fn note_users<S: State>(
 }
 
 /// Removes all users from a computer, until a report, an escrow or an import names them again.
-pub(crate) fn forget_users<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<(), StateError> {
+pub(crate) fn forget_users(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<(), StateError> {
     let Some(machine) = lookup::machine(context.state, id)? else { return Ok(()) };
     for user in &machine.users {
         context.state.delete::<UserMachine>(&UserMachine::row_key(user, id));
@@ -104,8 +101,8 @@ pub(crate) fn forget_users<S: State>(
 }
 
 /// Treats a changed serial number as a different computer, even if only the mainboard was replaced (up to level 12).
-pub(super) fn replace_computer<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn replace_computer(
+    context: &ApplyContext<'_>,
     edit: &mut AccessEdit,
     existing: Option<&MachineRecord>,
 ) -> Result<(), StateError> {

@@ -31,16 +31,13 @@ use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::is_second;
 use crate::reports::lookup;
 use crate::salvage::Subject;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 
 /// The maximum number of keys that one log entry deletes.
 const PURGED_PER_ENTRY_MAX: usize = 256;
 
 /// Records the first officer's request to purge a computer, or deletes the computer once the request is approved.
-pub(crate) fn purge<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineRecord,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn purge(context: &mut ApplyContext<'_>, machine: &MachineRecord) -> Result<Reply, ApplyError> {
     let access = Computer::read(context.state, machine, context.at)?;
     let (id, life) = (&machine.id, &access.life);
     let days = approvals::purge_days(context.state, &*crate::policy::in_force(context.state)?)?;
@@ -87,7 +84,7 @@ pub(crate) fn purge<S: State>(
 
 /// Before the next batch of keys is purged, gives each key's id to a disputed key of another computer that was sent
 /// with the same id. Otherwise a search for that id would no longer find the disputed key.
-fn hand_over_ids<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+fn hand_over_ids(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), ApplyError> {
     for key in first_keys_of(context.state, machine, PURGED_PER_ENTRY_MAX)? {
         for rival in KeySources::read(context.state, key.id)?.rivals {
             if let Some(rival) = lookup::key(context.state, rival)?
@@ -102,8 +99,8 @@ fn hand_over_ids<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineI
     Ok(())
 }
 
-fn delete<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn delete(
+    context: &mut ApplyContext<'_>,
     machine: &MachineRecord,
     asked_by: &Identity,
 ) -> Result<Reply, StateError> {
@@ -147,8 +144,8 @@ fn delete<S: State>(
 }
 
 /// Deletes a computer's imported description and OU, its other names, its former ids and its serial number.
-pub(crate) fn forget_description<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn forget_description(
+    context: &mut ApplyContext<'_>,
     access: &mut MachineAccess,
 ) -> Result<(), StateError> {
     let id = access.machine.clone();
@@ -162,8 +159,8 @@ pub(crate) fn forget_description<S: State>(
 }
 
 /// Removes all names of a person from `machines`. The last step has no `machines`, and deletes the person's own record.
-pub(crate) fn forget<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn forget(
+    context: &mut ApplyContext<'_>,
     name: &UserName,
     machines: &[MachineId],
 ) -> Result<Reply, ApplyError> {
@@ -193,8 +190,8 @@ pub(crate) fn forget<S: State>(
 }
 
 /// Removes `names` from `machines`, and returns how many of the computers had one of the names.
-pub(crate) fn forget_on<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn forget_on(
+    context: &mut ApplyContext<'_>,
     names: &[UserName],
     machines: &[MachineId],
 ) -> Result<u64, StateError> {

@@ -21,15 +21,15 @@ use crate::keys::rotation::first_keys_of;
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Records the names in use and the latest additions of both `from` and `into`, before keys move between them.
-pub(super) fn begin_move<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn begin_move(
+    context: &mut ApplyContext<'_>,
     (from, into): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
     let now = context.at;
-    let prepare_record = |rows: &S, computer: &mut Computer, other: &MachineId| {
+    let prepare_record = |rows: &dyn Rows, computer: &mut Computer, other: &MachineId| {
         // Reopen a reviewed doubt if this move involves its names: an officer may repeat the rename although the record
         // now belongs to the other computer with that name, and an outdated source may reverse the rename.
         if !from.has_host_of(into) {
@@ -58,8 +58,8 @@ pub(super) fn begin_move<S: State>(
 
 /// Copies the doubt about `from` to `into`, which receives some of its keys, unless this repeats the lost rename in
 /// time.
-pub(crate) fn share_doubt<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn share_doubt(
+    context: &mut ApplyContext<'_>,
     (from, into): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
     let from_record = access_of(context, from)?;
@@ -73,8 +73,8 @@ pub(crate) fn share_doubt<S: State>(
 
 /// Called after the last key has moved. Returns whether the move repeats a lost rename before anything new was added to
 /// the record. If so, everything that the record has received until now belongs to one computer.
-pub(super) fn note_repeat<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn note_repeat(
+    context: &mut ApplyContext<'_>,
     (from, into): (&MachineId, &MachineId),
 ) -> Result<bool, StateError> {
     let (now, is_in_time) =
@@ -96,8 +96,8 @@ pub(super) fn note_repeat<S: State>(
 
 /// Records that `machine` has a key whose escrow time does not show which computer it belongs to: the key comes from
 /// another record, or the import that first brought it is undone.
-pub(crate) fn note_key_of_unknown_origin<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_key_of_unknown_origin(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
 ) -> Result<(), StateError> {
     let now = context.at;
@@ -108,10 +108,7 @@ pub(crate) fn note_key_of_unknown_origin<S: State>(
 }
 
 /// Records the names in use by `machine`, before its former ids are released for other computers.
-pub(crate) fn release<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-) -> Result<(), StateError> {
+pub(crate) fn release(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), StateError> {
     let now = context.at;
     change(context, machine, |rows, computer| {
         let has_others = names_in_use(rows, computer)?.iter().any(|id| id != machine);
@@ -121,8 +118,8 @@ pub(crate) fn release<S: State>(
 
 /// Ends the doubt about `machine` in one of two cases: its lost renames were repeated in time, or an officer's review
 /// is complete, which means that the record has one name and each of its keys is accepted or withdrawn.
-pub(crate) fn end_doubt_if_resolved<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn end_doubt_if_resolved(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
 ) -> Result<(), StateError> {
     if !is_in_doubt(context.state, machine)? {
@@ -161,7 +158,7 @@ pub(crate) fn end_doubt_if_resolved<S: State>(
 }
 
 /// Stores a [`NameUse`] for each current name of the computer, from which a later salvage judges a lost rename.
-fn note_names<R: Rows>(rows: &R, computer: &mut Computer, at: Timestamp) -> Result<(), StateError> {
+fn note_names(rows: &dyn Rows, computer: &mut Computer, at: Timestamp) -> Result<(), StateError> {
     let MachineRecord { first_seen, .. } = rows.required(&computer.machine.row_key())?;
     let last = computer.arrivals(rows)?.into_iter().max();
     for id in names_in_use(rows, computer)? {
@@ -180,7 +177,7 @@ fn note_names<R: Rows>(rows: &R, computer: &mut Computer, at: Timestamp) -> Resu
 }
 
 /// The current and former ids that still resolve to the computer, except source ids.
-fn names_in_use<R: Rows>(rows: &R, computer: &Computer) -> Result<Vec<MachineId>, StateError> {
+fn names_in_use(rows: &dyn Rows, computer: &Computer) -> Result<Vec<MachineId>, StateError> {
     let mut names = Vec::new();
     for id in [&computer.machine].into_iter().chain(&computer.former_ids).filter(|id| !id.is_source_id()) {
         names.extend((resolve(rows, id, "")?.id() == computer.machine).then(|| id.clone()));
@@ -190,10 +187,10 @@ fn names_in_use<R: Rows>(rows: &R, computer: &Computer) -> Result<Vec<MachineId>
 
 /// Applies `change` to the computer's record, and writes the record if its [`Usage`] has changed. Does nothing if the
 /// computer is unknown, or below feature level 13.
-pub(super) fn change<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn change(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
-    change: impl FnOnce(&S, &mut Computer) -> Result<(), StateError>,
+    change: impl FnOnce(&dyn Rows, &mut Computer) -> Result<(), StateError>,
 ) -> Result<(), StateError> {
     if legacy::RIGHTS_BY_NAME.holds(context.state)? {
         return Ok(());

@@ -22,15 +22,15 @@ use crate::keys::KEYS_PER_MACHINE_MAX;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{ImportLog, KeySources};
 use crate::reports::lookup;
-use crate::state::{Row as _, Rows, State, StateError};
+use crate::state::{Row as _, Rows, RowsExt as _, StateError, StateExt as _};
 
 /// Calls `join` to combine the records `from` and `to`, stores the guess that `evidence` justifies this, and returns
 /// it.
-pub(crate) fn make<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn make(
+    context: &mut ApplyContext<'_>,
     (from, to): (&MachineId, &MachineId),
     evidence: Evidence,
-    join: impl FnOnce(&mut ApplyContext<'_, S>, &MachineId, &MachineId) -> Result<(), ApplyError>,
+    join: impl FnOnce(&mut ApplyContext<'_>, &MachineId, &MachineId) -> Result<(), ApplyError>,
 ) -> Result<Guess, ApplyError> {
     let (guess, id_imports) = prepare_guess(context, (from, to), evidence)?;
     let joined = join(context, from, to);
@@ -46,8 +46,8 @@ pub(crate) fn make<S: State>(
 
 /// Builds the guess from the two records before they are combined. If the evidence is a key that was matched to its
 /// computer by a source id, also returns the imports that support that id.
-fn prepare_guess<S: State>(
-    context: &ApplyContext<'_, S>,
+fn prepare_guess(
+    context: &ApplyContext<'_>,
     (from, to): (&MachineId, &MachineId),
     evidence: Evidence,
 ) -> Result<(Guess, SupportingImports), StateError> {
@@ -86,8 +86,8 @@ fn prepare_guess<S: State>(
 }
 
 /// Adds `guess` to the record `machine`.
-pub(super) fn note<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn note(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     guess: Guess,
 ) -> Result<(), StateError> {
@@ -99,8 +99,8 @@ pub(super) fn note<S: State>(
 
 /// Records that data has reached `machine` under `name`. If a guess links that name (such as a serial number) to the
 /// computer, the guess now counts as used.
-pub(super) fn use_label<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn use_label(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     name: &MachineId,
 ) -> Result<(), StateError> {
@@ -115,8 +115,8 @@ pub(super) fn use_label<S: State>(
 }
 
 /// Records that a row of `import` was matched to `machine` by the source `id`. `id_imports` support that id.
-pub(super) fn use_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn use_id(
+    context: &mut ApplyContext<'_>,
     (machine, id): (&MachineId, &MachineId),
     id_imports: SupportingImports,
     import: Option<RequestId>,
@@ -135,8 +135,8 @@ pub(super) fn use_id<S: State>(
 }
 
 /// Adds the current import to the supporting imports of each guess of `machine` that `is_confirmed` selects.
-pub(super) fn confirm<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn confirm(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     is_confirmed: impl Fn(&Guess) -> bool,
 ) -> Result<(), StateError> {
@@ -152,8 +152,8 @@ pub(super) fn confirm<S: State>(
 
 /// Removes the support of `import` from the guesses of `machine`. If that could take a key from its user, it counts
 /// against the daily limit and may wait for approval. `are_rows_undone` says that the import's rows were taken back.
-pub(super) fn undo<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn undo(
+    context: &mut ApplyContext<'_>,
     import: RequestId,
     machine: &MachineId,
     are_rows_undone: bool,
@@ -183,8 +183,8 @@ pub(super) fn undo<S: State>(
 
 /// Whether `machine` has an imported key that was escrowed after `since`, is not withdrawn, and is supported by no
 /// import other than `import`.
-fn may_have_key_of<S: State>(
-    context: &ApplyContext<'_, S>,
+fn may_have_key_of(
+    context: &ApplyContext<'_>,
     import: RequestId,
     machine: &MachineId,
     since: Timestamp,
@@ -208,8 +208,8 @@ fn may_have_key_of<S: State>(
 
 /// Records that `evidence` has moved from `machine` to `to`. A move back to the old name refutes the guesses based on
 /// it.
-pub(crate) fn note_moved<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_moved(
+    context: &mut ApplyContext<'_>,
     (machine, to): (&MachineId, &MachineId),
     evidence: &Evidence,
 ) -> Result<(), StateError> {
@@ -230,8 +230,8 @@ pub(crate) fn note_moved<S: State>(
 
 /// Applies `edit` to the guesses of `machine`, and then updates the record so that exactly the refuted guesses put it
 /// in doubt. A refuted guess that nothing has used causes no doubt; its serial number or source id is freed instead.
-fn revise<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn revise(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     edit: impl FnOnce(&mut [Guess]),
 ) -> Result<(), StateError> {
@@ -296,7 +296,7 @@ fn replace_doubts(renames: &mut Renames, guesses: &[Guess]) {
 }
 
 /// Whether nothing remains of the computer `guess.from` except keys that were also imported under `guess.to`.
-fn was_only_a_name<R: Rows>(rows: &R, computer: &Computer, guess: &Guess) -> Result<bool, StateError> {
+fn was_only_a_name(rows: &dyn Rows, computer: &Computer, guess: &Guess) -> Result<bool, StateError> {
     if resolve(rows, &guess.from, "")?.id() == computer.machine
         || computer
             .assignments

@@ -25,7 +25,7 @@ use crate::legacy;
 use crate::reports::lookup;
 use crate::salvage::{Decision, HELD_INDEFINITELY, Subject};
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// A key that arrives within this time after an import has retired its computer counts as part of the same import.
 const SAME_IMPORT_MS: u64 = HOUR_MS;
@@ -35,7 +35,7 @@ const OLD_KEY_MS: u64 = 30 * DAY_MS;
 const KEYS_IN_REFUSAL_MAX: usize = 8;
 
 /// Refuses the purge of a computer if one of its first `count` keys is held.
-pub(super) fn check<R: Rows>(rows: &R, computer: &Computer, count: usize) -> Result<(), ApplyError> {
+pub(super) fn check(rows: &dyn Rows, computer: &Computer, count: usize) -> Result<(), ApplyError> {
     if legacy::PURGE_TAKES_ANY_KEY.holds(rows)? {
         return Ok(());
     }
@@ -73,7 +73,7 @@ pub(super) fn check<R: Rows>(rows: &R, computer: &Computer, count: usize) -> Res
 }
 
 /// Whether `key` is not covered by the current retirement of its computer, or the computer is not retired.
-fn is_held<R: Rows>(rows: &R, computer: &Computer, key: &KeyRecord) -> Result<bool, StateError> {
+fn is_held(rows: &dyn Rows, computer: &Computer, key: &KeyRecord) -> Result<bool, StateError> {
     let (life, is_by_import) = (&computer.life, computer.is_retired_by_import(rows)?);
     let Some(since) = life.retirement().map(|retirement| retirement.since) else { return Ok(true) };
     let made_at = lookup::origin(rows, key.id)?.map(|origin| origin.made_at);
@@ -91,10 +91,7 @@ fn is_held<R: Rows>(rows: &R, computer: &Computer, key: &KeyRecord) -> Result<bo
 
 /// Records that the current import lists `key` under another computer. The drive may have moved to that computer, and
 /// this may be its only key.
-pub(crate) fn note_elsewhere<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-) -> Result<(), StateError> {
+pub(crate) fn note_elsewhere(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
     if let Some(log) = imports::log(context)? {
         Decision { at: log.began_at }.put(context.state, &elsewhere_row(key));
     }
@@ -102,17 +99,14 @@ pub(crate) fn note_elsewhere<S: State>(
 }
 
 /// Whether the current import has already called [`note_elsewhere`] for `key`.
-pub(crate) fn is_noted_elsewhere<S: State>(
-    context: &ApplyContext<'_, S>,
-    key: &KeyRecord,
-) -> Result<bool, StateError> {
+pub(crate) fn is_noted_elsewhere(context: &ApplyContext<'_>, key: &KeyRecord) -> Result<bool, StateError> {
     let Some(Decision { at }) = Decision::read(context.state, &elsewhere_row(key))? else { return Ok(false) };
     Ok(imports::log(context)?.is_some_and(|log| log.began_at == at))
 }
 
 /// Whether the last import that listed `key` under another computer is not undone, and no officer has decided where the
 /// key belongs. The import is identified by its start time.
-fn is_imported_elsewhere<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+fn is_imported_elsewhere(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
     let Some(Decision { at }) = Decision::read(rows, &elsewhere_row(key))? else { return Ok(false) };
     let logs: Vec<ImportLog> = rows.rows(&[], None, usize::MAX)?;
     Ok(logs.iter().any(|log| log.began_at == at && log.undone_at.is_none())
@@ -125,7 +119,7 @@ fn elsewhere_row(key: &KeyRecord) -> [u8; 32] {
 }
 
 /// Holds `key` if its computer is retired. Returns whether that changed anything.
-pub(crate) fn hold<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<bool, StateError> {
+pub(crate) fn hold(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<bool, StateError> {
     let since =
         lookup::access(context.state, &key.machine)?.and_then(|access| Some(access.life.retirement()?.since));
     since.map_or(Ok(false), |since| extend(context, key.id, since))
@@ -133,8 +127,8 @@ pub(crate) fn hold<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord)
 
 /// Holds `key` until an officer moves, accepts or withdraws it, or until it reaches `home`, the computer that had it in
 /// the lost changes. Returns whether the hold is new.
-pub(crate) fn hold_for<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn hold_for(
+    context: &mut ApplyContext<'_>,
     key: KeyId,
     home: Option<&MachineId>,
 ) -> Result<bool, StateError> {
@@ -145,33 +139,27 @@ pub(crate) fn hold_for<S: State>(
 }
 
 /// Whether `key` has a hold that no retirement ends.
-pub(super) fn has_permanent_hold<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
+pub(super) fn has_permanent_hold(rows: &dyn Rows, key: KeyId) -> Result<bool, StateError> {
     Ok(Subject::Hold(key).decided_at(rows)? == Some(HELD_INDEFINITELY))
 }
 
 /// Whether `key` is withheld from the users of its computer because a restore has lost its move to another one.
-pub(crate) fn awaits_move<S: State>(
-    context: &ApplyContext<'_, S>,
-    key: &KeyRecord,
-) -> Result<bool, StateError> {
+pub(crate) fn awaits_move(context: &ApplyContext<'_>, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(has_permanent_hold(context.state, key.id)?
         && access_of(context, &key.machine)?.usage.renames.unreviewed.contains(&key.id))
 }
 
 /// Resets the hold of `key` after its computer was decided: lifts any old hold, and holds it if that computer is
 /// retired.
-pub(super) fn note_filed<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-) -> Result<(), StateError> {
+pub(super) fn note_filed(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
     lift(context, key.id)?;
     hold(context, key).map(drop)
 }
 
 /// Updates the hold of a key that has moved to another computer. An import may be outdated, so if one has moved the
 /// key, its hold and its doubt move with it, unless it has reached its [home](is_home).
-pub(crate) fn note_moved<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_moved(
+    context: &mut ApplyContext<'_>,
     old: &KeyRecord,
     new: &KeyRecord,
 ) -> Result<(), StateError> {
@@ -186,16 +174,12 @@ pub(crate) fn note_moved<S: State>(
 }
 
 /// Whether the lost changes had `key` on `machine`. False for a record in doubt, which may only share that name.
-pub(crate) fn is_home<R: Rows>(rows: &R, key: KeyId, machine: &MachineId) -> Result<bool, StateError> {
+pub(crate) fn is_home(rows: &dyn Rows, key: KeyId, machine: &MachineId) -> Result<bool, StateError> {
     Ok(Subject::Home(key, machine).decided_at(rows)?.is_some() && !is_in_doubt(rows, machine)?)
 }
 
 /// Ends the doubt about `key` that a lost move has caused.
-fn end_doubt<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-    key: KeyId,
-) -> Result<(), StateError> {
+fn end_doubt(context: &mut ApplyContext<'_>, machine: &MachineId, key: KeyId) -> Result<(), StateError> {
     if has_permanent_hold(context.state, key)? {
         edit_id(context, machine, |access| access.usage.renames.unreviewed.retain(|id| *id != key))?;
     }
@@ -204,8 +188,8 @@ fn end_doubt<S: State>(
 
 /// Updates the hold of `key` before a rename or a merge takes it from `from`. `key.machine` is already the new
 /// computer.
-pub(super) fn note_merged<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn note_merged(
+    context: &mut ApplyContext<'_>,
     from: &Computer,
     key: &KeyRecord,
 ) -> Result<(), StateError> {
@@ -231,19 +215,12 @@ pub(super) fn note_merged<S: State>(
 }
 
 /// Moves the hold of a key whose id changes.
-pub(crate) fn change_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    old: KeyId,
-    new: KeyId,
-) -> Result<(), StateError> {
+pub(crate) fn change_id(context: &mut ApplyContext<'_>, old: KeyId, new: KeyId) -> Result<(), StateError> {
     lift(context, old)?.map(|until| extend(context, new, until)).transpose().map(drop)
 }
 
 /// Removes the stored hold of `key`, and returns the time up to which it applied.
-pub(crate) fn lift<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: KeyId,
-) -> Result<Option<Timestamp>, StateError> {
+pub(crate) fn lift(context: &mut ApplyContext<'_>, key: KeyId) -> Result<Option<Timestamp>, StateError> {
     let until = Subject::Hold(key).decided_at(context.state)?;
     if until.is_some() {
         Decision::delete(context.state, &Subject::Hold(key).row_key());
@@ -252,11 +229,7 @@ pub(crate) fn lift<S: State>(
 }
 
 /// Holds `key` against every retirement that begins up to the time `until`. Returns whether that extends the hold.
-fn extend<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: KeyId,
-    until: Timestamp,
-) -> Result<bool, StateError> {
+fn extend(context: &mut ApplyContext<'_>, key: KeyId, until: Timestamp) -> Result<bool, StateError> {
     Ok(!legacy::PURGE_TAKES_ANY_KEY.holds(context.state)?
         && Decision::advance(context.state, &Subject::Hold(key).row_key(), until)?)
 }

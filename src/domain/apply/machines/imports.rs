@@ -21,10 +21,10 @@ use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources, UNRECORD
 use crate::keys::{KeyOrigin, KeyRecord};
 use crate::legacy;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// Marks the command as part of an import, and logs the import if it is new. An undone import that runs again is new.
-pub(crate) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+pub(crate) fn begin(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let id = context.command.request;
     if legacy::NO_IMPORT_LOG.holds(context.state)? {
         return Ok(());
@@ -46,11 +46,7 @@ pub(crate) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), S
 }
 
 /// Adds the keys and computers of this command to the totals of its import.
-pub(crate) fn count<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    keys: usize,
-    machines: usize,
-) -> Result<(), StateError> {
+pub(crate) fn count(context: &mut ApplyContext<'_>, keys: usize, machines: usize) -> Result<(), StateError> {
     if let Some(log) = log(context)?.filter(|_| keys + machines > 0) {
         context.state.put(&ImportLog {
             keys: log.keys + keys as u64,
@@ -62,15 +58,12 @@ pub(crate) fn count<S: State>(
 }
 
 /// The record of the import that this command is a part of.
-pub(crate) fn log<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<ImportLog>, StateError> {
+pub(crate) fn log(context: &ApplyContext<'_>) -> Result<Option<ImportLog>, StateError> {
     Ok(context.import.map(|id| context.state.row(&id.row_key())).transpose()?.flatten())
 }
 
 /// Whether the computer is unknown, or known only from the current import.
-pub(crate) fn is_new_machine<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<bool, StateError> {
+pub(crate) fn is_new_machine(context: &ApplyContext<'_>, id: &MachineId) -> Result<bool, StateError> {
     let Some(machine) = lookup::machine(context.state, id)? else { return Ok(true) };
     Ok(log(context)?.is_some_and(|log| log.began_at <= machine.first_seen)
         && lookup::last_contact(context.state, id)?.is_none()
@@ -79,8 +72,8 @@ pub(crate) fn is_new_machine<S: State>(
 
 /// Applies what a row says about the users of its computer, whose record must already be written. Returns false if the
 /// change of users was left out because it waits for approval.
-pub(crate) fn apply_row_users<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply_row_users(
+    context: &mut ApplyContext<'_>,
     edit: &mut AccessEdit,
     (users, notes): (&[UserName], RowNotes),
     (made_at, has_new_key): (Option<Timestamp>, bool),
@@ -104,8 +97,8 @@ pub(crate) fn apply_row_users<S: State>(
 }
 
 /// Records the claim of the offer's import on `key`, and applies the row's flags for a disclosed or invalid key.
-pub(crate) fn claim<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn claim(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     key: &KeyRecord,
     is_new: bool,
@@ -151,8 +144,8 @@ pub(crate) fn claim<S: State>(
 /// The import that gets a claim on `key`, normally that of `offer`. `None` if the row has only an Entra id that the
 /// computer lacks: the key itself then matched the row to the computer, so the row is no evidence of where the key
 /// belongs.
-fn claimant<S: State>(
-    context: &ApplyContext<'_, S>,
+fn claimant(
+    context: &ApplyContext<'_>,
     offer: &Offer<'_>,
     key: &KeyRecord,
 ) -> Result<Option<RequestId>, StateError> {
@@ -171,8 +164,8 @@ fn claimant<S: State>(
 }
 
 /// Changes the state of a key that was sent again. If an undo removed its last claim, it now depends on this import.
-pub(crate) fn revive<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn revive(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     id: KeyId,
     verdict: Verdict,
@@ -185,7 +178,7 @@ pub(crate) fn revive<S: State>(
     refile::change_state(context, id, verdict, "it was sent again")
 }
 
-fn claim_of<S: State>(context: &ApplyContext<'_, S>, offer: &Offer<'_>, key: &KeyRecord) -> KeyClaim {
+fn claim_of(context: &ApplyContext<'_>, offer: &Offer<'_>, key: &KeyRecord) -> KeyClaim {
     KeyClaim {
         import: offer.import,
         machine: key.machine.clone(),
@@ -196,8 +189,8 @@ fn claim_of<S: State>(context: &ApplyContext<'_, S>, offer: &Offer<'_>, key: &Ke
 }
 
 /// Moves `key` because an import says so, and records a claim that overrules the earlier ones.
-pub(crate) fn claim_move<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn claim_move(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     key: &KeyRecord,
     to: KeyPlace,
@@ -211,10 +204,7 @@ pub(crate) fn claim_move<S: State>(
 }
 
 /// Records the current computer and volume of a key without claims, so that an undo can move it back there.
-pub(crate) fn keep_first_place<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-) -> Result<(), StateError> {
+pub(crate) fn keep_first_place(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
     let sources = KeySources::read(context.state, key.id)?;
     if context.import.is_some() && sources.claims.is_empty() && sources.withdrawal.is_none() {
         context.state.put(&KeySources { claims: vec![lasting_claim(context, key)?], ..sources });
@@ -223,10 +213,7 @@ pub(crate) fn keep_first_place<S: State>(
 }
 
 /// Records that the salvaged `key` may have come from an unknown import among the lost changes.
-pub(crate) fn claim_salvaged<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-) -> Result<(), StateError> {
+pub(crate) fn claim_salvaged(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
     if key.escrowed_by.role == Role::Importer && !legacy::FIFTH_CLAIM_LASTS.holds(context.state)? {
         let claims = vec![KeyClaim { import: Some(UNRECORDED), ..lasting_claim(context, key)? }];
         let sources = KeySources::read(context.state, key.id)?;
@@ -236,10 +223,7 @@ pub(crate) fn claim_salvaged<S: State>(
 }
 
 /// Records that an officer has decided which computer `key` belongs to. No undo changes that.
-pub(crate) fn confirm_by_officer<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-) -> Result<(), StateError> {
+pub(crate) fn confirm_by_officer(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
     let claims = vec![KeyClaim { overrules: true, ..lasting_claim(context, key)? }];
     let sources = KeySources::read(context.state, key.id)?;
     context.state.put(&KeySources { claims, ..sources });
@@ -247,7 +231,7 @@ pub(crate) fn confirm_by_officer<S: State>(
 }
 
 /// A claim for the current computer and volume of `key` that belongs to no import, and so cannot be undone.
-fn lasting_claim<S: State>(context: &ApplyContext<'_, S>, key: &KeyRecord) -> Result<KeyClaim, StateError> {
+fn lasting_claim(context: &ApplyContext<'_>, key: &KeyRecord) -> Result<KeyClaim, StateError> {
     let made_at = lookup::origin(context.state, key.id)?.map(|KeyOrigin { made_at, .. }| made_at);
     Ok(KeyClaim {
         import: None,

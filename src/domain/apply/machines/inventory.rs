@@ -19,13 +19,13 @@ use crate::legacy;
 use crate::machines::inventory::InventoryRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::{StateError, StateExt as _};
 
 /// The maximum number of computers in one command.
 pub const MACHINES_PER_ENTRY_MAX: usize = 256;
 
-pub(crate) fn apply<'m, S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply<'m>(
+    context: &mut ApplyContext<'_>,
     machines: impl ExactSizeIterator<Item = (&'m ImportedMachine, RowNotes)>,
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::EscrowMany, "may not import keys and machines")?;
@@ -38,8 +38,8 @@ pub(crate) fn apply<'m, S: State>(
 }
 
 /// Stores one row of an import. `made_at` is the creation date of the row's key, if the row has one.
-pub(super) fn note<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn note(
+    context: &mut ApplyContext<'_>,
     imported: &ImportedMachine,
     notes: RowNotes,
     made_at: Option<Timestamp>,
@@ -73,8 +73,8 @@ pub(super) fn note<S: State>(
 
 /// Whether the imported description may replace the stored one now. The change can require approval, because groups and
 /// approval patterns may match the computer by its description.
-fn may_describe<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn may_describe(
+    context: &mut ApplyContext<'_>,
     access: &mut Computer,
     imported: &ImportedMachine,
 ) -> Result<bool, StateError> {
@@ -91,8 +91,8 @@ fn may_describe<S: State>(
 }
 
 /// Merges the imported description into the stored one, and returns whether the stored one has changed.
-pub(super) fn describe<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn describe(
+    context: &mut ApplyContext<'_>,
     id: &MachineId,
     imported: &ImportedMachine,
 ) -> Result<bool, StateError> {

@@ -23,12 +23,9 @@ use crate::machines::inventory::InventoryRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
-use crate::state::{Row, State};
+use crate::state::{Row, RowsExt as _, StateExt as _};
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    labels: &[MachineLabel],
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, labels: &[MachineLabel]) -> Result<Reply, ApplyError> {
     check_count("labels", labels.len(), MACHINES_PER_ENTRY_MAX)?;
     for label in labels {
         label.check()?;
@@ -45,10 +42,7 @@ pub(crate) fn apply<S: State>(
     Ok(Reply::AccessChanged)
 }
 
-pub(super) fn store<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    label: &MachineLabel,
-) -> Result<(), ApplyError> {
+pub(super) fn store(context: &mut ApplyContext<'_>, label: &MachineLabel) -> Result<(), ApplyError> {
     // A device always belongs to the computer in its certificate, whatever serial number it reports.
     let is_import = is_importer(context);
     let domain = domain_by(context.by(), &label.domain);
@@ -135,11 +129,7 @@ pub(super) fn store<S: State>(
 
 /// Makes the new `name` of a renamed computer resolve to its record `id`, because its device and an importer agree on
 /// the name. After a reinstallation, the computer enrols under that name.
-fn adopt_name<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    name: &MachineId,
-    id: &MachineId,
-) -> Result<(), ApplyError> {
+fn adopt_name(context: &mut ApplyContext<'_>, name: &MachineId, id: &MachineId) -> Result<(), ApplyError> {
     if lookup::machine(context.state, name)?.is_some() {
         // The record under the new name has no keys, so the merge needs no resealing.
         return merge::join(context, name, id);
@@ -153,7 +143,7 @@ fn adopt_name<S: State>(
 }
 
 /// Frees a former id or the serial number of `machine` for other computers. A search still finds `machine` by it.
-pub(crate) fn free_id<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId, id: &MachineId) {
+pub(crate) fn free_id(context: &mut ApplyContext<'_>, machine: &MachineId, id: &MachineId) {
     for row in alias_rows(machine, id) {
         if row.is_told {
             context.state.put(&row);
@@ -181,6 +171,6 @@ pub(crate) fn name_rows(access: &MachineAccess) -> Vec<MachineName> {
         .collect()
 }
 
-fn put_name<S: State>(context: &mut ApplyContext<'_, S>, row: Option<MachineName>) {
+fn put_name(context: &mut ApplyContext<'_>, row: Option<MachineName>) {
     row.iter().for_each(|row| context.state.put(row));
 }

@@ -14,14 +14,14 @@ use crate::audit::AuditEvent;
 use crate::keys::sources::ImportLog;
 use crate::machines::reported::StateAt;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError};
 
 /// An import does not retire a computer that has checked in within this time: it may have moved to another directory.
 const IN_USE_DAYS: u64 = 30;
 
 /// Retires a computer. Its assignments end when the caller finishes `edit`.
-pub(crate) fn retire<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn retire(
+    context: &mut ApplyContext<'_>,
     edit: &mut AccessEdit,
     cause: RetiredBy,
     reason: &str,
@@ -45,11 +45,7 @@ pub(crate) fn retire<S: State>(
 }
 
 /// Ends the computer's retirement, if there is one. With `was_mistake`, the assignments that it ended are restored too.
-pub(crate) fn end_retirement<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    edit: &mut AccessEdit,
-    was_mistake: bool,
-) {
+pub(crate) fn end_retirement(context: &mut ApplyContext<'_>, edit: &mut AccessEdit, was_mistake: bool) {
     if edit.access.life.retirement().is_some() && !edit.access.is_rejected(edit.device) {
         edit.access.end_retirement(was_mistake, context.at);
         edit.access.catch_up_on_retirement(context.at);
@@ -58,10 +54,7 @@ pub(crate) fn end_retirement<S: State>(
 }
 
 /// Ends a computer's retirement and clears its Lost status, at an officer's request.
-pub(crate) fn reactivate<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    edit: &mut AccessEdit,
-) -> Result<(), ApplyError> {
+pub(crate) fn reactivate(context: &mut ApplyContext<'_>, edit: &mut AccessEdit) -> Result<(), ApplyError> {
     if edit.access.life.loss.is_some() {
         consent::require_approval(context, RequestedAction::EndLoss, Some(&edit.access.machine))?;
     }
@@ -73,8 +66,8 @@ pub(crate) fn reactivate<S: State>(
 }
 
 /// Retires or reactivates a computer that an import names. `is_retired` is its status in the source, if that gives one.
-pub(crate) fn note_source<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_source(
+    context: &mut ApplyContext<'_>,
     edit: &mut AccessEdit,
     is_retired: Option<bool>,
 ) -> Result<(), StateError> {
@@ -106,8 +99,8 @@ pub(crate) fn note_source<S: State>(
 }
 
 /// Reactivates a computer if `import` retired it.
-pub(crate) fn undo_source<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn undo_source(
+    context: &mut ApplyContext<'_>,
     edit: &mut AccessEdit,
     import: RequestId,
 ) -> Result<(), StateError> {
@@ -125,8 +118,8 @@ pub(crate) fn undo_source<S: State>(
 }
 
 /// Marks a computer as lost at the time `at` (by default, now), and records whether it was encrypted at that time.
-pub(crate) fn mark_lost<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn mark_lost(
+    context: &mut ApplyContext<'_>,
     edit: &mut AccessEdit,
     reason: &str,
     at: Option<Timestamp>,

@@ -13,13 +13,10 @@ use crate::apply::control::import_limit;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Stores `fact`, unless its computer or key is unknown.
-pub(super) fn store<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    fact: &DeviceFact,
-) -> Result<(), StateError> {
+pub(super) fn store(context: &mut ApplyContext<'_>, fact: &DeviceFact) -> Result<(), StateError> {
     let (import, has_two_person_control) = (context.command.request, approvals::is_on(context.state)?);
     // An export repeats the listing of a device in the row of each of its keys.
     if !fact.is_news(context.state, import)? {
@@ -63,8 +60,8 @@ pub(super) fn store<S: State>(
 }
 
 /// Whether a current user of the computer would lose `key`, because the change shows it to be another Entra device's.
-fn takes_from_user<R: Rows>(
-    rows: &R,
+fn takes_from_user(
+    rows: &dyn Rows,
     key: &KeyRecord,
     before: (&Computer, &KeyPast),
     after: (&Computer, &KeyPast),
@@ -81,8 +78,8 @@ fn takes_from_user<R: Rows>(
 
 /// Counts a change against the importer's daily limit, and returns `None` if it is within the limit. Otherwise returns
 /// the start of this import: until it is approved, the change applies only to the users and keys added since then.
-fn pending_since<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn pending_since(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     description: String,
 ) -> Result<Option<Timestamp>, StateError> {

@@ -14,11 +14,11 @@ use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::{LastContact, LastReport};
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, StateError, StateExt as _};
 
 /// Returns the `existing` record of a computer, or a new one that is first seen at `at`. The caller must write it.
-pub(crate) fn existing_or_new<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn existing_or_new(
+    context: &mut ApplyContext<'_>,
     existing: Option<MachineRecord>,
     id: &MachineId,
     at: Timestamp,
@@ -45,8 +45,8 @@ pub(crate) fn existing_or_new<S: State>(
 
 /// Resolves `name` to a computer's id, which is a new id if no computer has that name. `domain` is empty unless the
 /// caller has given it separately from the name. Also stores a newly learned domain, and notes any use of a guess.
-pub(crate) fn resolve_and_note<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn resolve_and_note(
+    context: &mut ApplyContext<'_>,
     name: &MachineId,
     domain: &str,
 ) -> Result<MachineId, StateError> {
@@ -68,8 +68,8 @@ pub(crate) fn resolve_and_note<S: State>(
 
 /// Updates the name index after a device or an import has changed a computer's name from `before` to `after`. The
 /// caller must already have written the row with the new name.
-pub(crate) fn note_reported_name<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_reported_name(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     before: &str,
     after: &str,
@@ -94,8 +94,8 @@ pub(crate) fn note_reported_name<S: State>(
 }
 
 /// Stores the domain of a computer, unless it already has one.
-pub(crate) fn note_domain<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_domain(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     domain: &str,
 ) -> Result<(), StateError> {
@@ -110,8 +110,8 @@ pub(crate) fn note_domain<S: State>(
 
 /// Stores a check-in of a new or existing computer, with the users seen on it and its last report. If nothing else has
 /// changed, only the small [`LastContact`] row is written.
-pub(crate) fn note_contact<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_contact(
+    context: &mut ApplyContext<'_>,
     existing: Option<MachineRecord>,
     id: &MachineId,
     users_seen: Vec<(UserName, Timestamp)>,
@@ -130,8 +130,8 @@ pub(crate) fn note_contact<S: State>(
 
 /// Stores a new or existing computer without counting a check-in. Only [earlier feature levels](earlier) pass
 /// `users_seen`; the current level stores users as assignments.
-pub(crate) fn note_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_machine(
+    context: &mut ApplyContext<'_>,
     existing: Option<MachineRecord>,
     id: &MachineId,
     users_seen: Vec<(UserName, Timestamp)>,
@@ -146,10 +146,7 @@ pub(crate) fn note_machine<S: State>(
 }
 
 /// Clears the digest of the last report, so that the next report is stored in full even if it is unchanged.
-pub(crate) fn ask_for_whole_report<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<(), StateError> {
+pub(crate) fn ask_for_whole_report(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<(), StateError> {
     if let Some(LastContact { machine, at, said: Some(last_report) }) =
         lookup::last_contact(context.state, id)?
     {

@@ -17,11 +17,11 @@ use crate::keys::KeyRecord;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
 use crate::reports::lookup;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 
 /// Renames `from`. The old name becomes free for another computer, unless a device has enrolled or checked in under it.
-pub(crate) fn rename<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn rename(
+    context: &mut ApplyContext<'_>,
     from: &MachineId,
     to: &MachineId,
 ) -> Result<(), ApplyError> {
@@ -31,8 +31,8 @@ pub(crate) fn rename<S: State>(
 }
 
 /// Merges `from` into `into`. Both names resolve to the merged computer from now on.
-pub(crate) fn join<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn join(
+    context: &mut ApplyContext<'_>,
     from: &MachineId,
     into: &MachineId,
 ) -> Result<(), ApplyError> {
@@ -40,16 +40,16 @@ pub(crate) fn join<S: State>(
 }
 
 /// Like [`join`], for a record that has nothing but keys. Its name becomes free for another computer.
-pub(crate) fn join_keys<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn join_keys(
+    context: &mut ApplyContext<'_>,
     from: &MachineId,
     into: &MachineId,
 ) -> Result<(), ApplyError> {
     join_as(context, from, into, false)
 }
 
-fn join_as<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn join_as(
+    context: &mut ApplyContext<'_>,
     from: &MachineId,
     into: &MachineId,
     keeps_name: bool,
@@ -59,8 +59,8 @@ fn join_as<S: State>(
     Ok(())
 }
 
-fn move_all<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn move_all(
+    context: &mut ApplyContext<'_>,
     from: &MachineId,
     into: &MachineId,
     is_rename: bool,
@@ -122,8 +122,8 @@ fn move_all<S: State>(
 }
 
 /// Records that the keys of `from` are moving to `into`. A rename also copies the retirements and the Lost status.
-fn begin<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn begin(
+    context: &mut ApplyContext<'_>,
     from: &MachineId,
     into: &MachineId,
     is_rename: bool,
@@ -141,10 +141,7 @@ fn begin<S: State>(
 }
 
 /// The next keys of a computer, as many as one command can move.
-fn next_keys<S: State>(
-    context: &ApplyContext<'_, S>,
-    machine: &MachineId,
-) -> Result<Vec<KeyRecord>, StateError> {
+fn next_keys(context: &ApplyContext<'_>, machine: &MachineId) -> Result<Vec<KeyRecord>, StateError> {
     let (mut keys, mut bytes) = (first_keys_of(context.state, machine, REFILED_PER_ENTRY_MAX)?, 0);
     keys.retain(|key| {
         bytes += sealed_bytes(&key.sealed, &key.sealed_package);

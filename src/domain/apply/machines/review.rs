@@ -33,7 +33,7 @@ use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::features::ReviewRecord;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Row, Rows, State, StateError};
+use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 
 /// The maximum number of computers in one command.
 pub const REVIEWED_PER_ENTRY_MAX: usize = 256;
@@ -53,7 +53,7 @@ pub enum MachineMigration {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn due<S: Rows>(rows: &S, machine: &MachineId) -> Result<MachineMigration, StateError> {
+pub fn due(rows: &dyn Rows, machine: &MachineId) -> Result<MachineMigration, StateError> {
     if let Some(into) = names::duplicate_of(rows, machine)? {
         return Ok(MachineMigration::Join(into));
     }
@@ -66,12 +66,12 @@ pub fn due<S: Rows>(rows: &S, machine: &MachineId) -> Result<MachineMigration, S
 }
 
 /// The index rows for a computer's id and its reported names.
-pub(crate) fn names_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
+pub(crate) fn names_of(rows: &dyn Rows, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
     Ok(MachineName::of(id).into_iter().chain(names::reported_names(rows, id)?).collect())
 }
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
     machines: &[ReviewedMachine],
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reseal, "does not review machines")?;
@@ -100,8 +100,8 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Moves `keys` of `machine` to `into`, and everything else once no key is left.
-fn join<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn join(
+    context: &mut ApplyContext<'_>,
     machine: MachineRecord,
     into: &MachineId,
     keys: &[ResealedKey],
@@ -143,8 +143,8 @@ fn join<S: State>(
 
 /// Moves everything except the keys from `from` to `into`, and deletes `from`. A retired `into` is reactivated only if
 /// `from` is not retired and `may_reactivate` is set.
-pub(crate) fn join_rest<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn join_rest(
+    context: &mut ApplyContext<'_>,
     from: MachineRecord,
     into: &MachineId,
     may_reactivate: bool,
@@ -196,10 +196,7 @@ pub(crate) fn join_rest<S: State>(
 }
 
 /// Deletes the index rows for a computer's names, and returns its domain.
-pub(super) fn delete_names<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<String, StateError> {
+pub(super) fn delete_names(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<String, StateError> {
     let domain = names::domain_of(context.state, id)?;
     for name in names_of(context.state, id)? {
         context.state.delete::<MachineName>(&name.key());
@@ -208,8 +205,8 @@ pub(super) fn delete_names<S: State>(
 }
 
 /// Moves the reports, the inventory, the exemption and the `domain` of `from` to `machine`, and deletes `from`.
-pub(super) fn join_records<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn join_records(
+    context: &mut ApplyContext<'_>,
     (from, domain): (MachineRecord, &str),
     mut machine: MachineRecord,
 ) -> Result<(), StateError> {
@@ -245,8 +242,8 @@ pub(super) fn join_records<S: State>(
 }
 
 /// Points the index rows for the serial number, former ids and other names of `from` at `into`.
-fn move_labels<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn move_labels(
+    context: &mut ApplyContext<'_>,
     from: &MachineAccess,
     into: &MachineId,
 ) -> Result<(), StateError> {

@@ -28,10 +28,10 @@ use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Row as _, Rows, State, StateError};
+use crate::state::{Row as _, Rows, RowsExt as _, StateError, StateExt as _};
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
     links: &[SourceLink],
     facts: &[DeviceFact],
 ) -> Result<Reply, ApplyError> {
@@ -61,8 +61,8 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Filters out links that give one GUID to two computers, which would take the GUID's keys from each other endlessly.
-fn uncontested<'l, S: State>(
-    context: &ApplyContext<'_, S>,
+fn uncontested<'l>(
+    context: &ApplyContext<'_>,
     links: &'l [SourceLink],
 ) -> Result<Vec<&'l SourceLink>, StateError> {
     let mut claims = Vec::new();
@@ -80,7 +80,7 @@ fn uncontested<'l, S: State>(
 }
 
 /// Applies the [`LinkChange`] that `link` causes, if any.
-fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Result<(), ApplyError> {
+fn store(context: &mut ApplyContext<'_>, link: &SourceLink) -> Result<(), ApplyError> {
     let Some(change) = link.change(context.state, context.import)? else { return Ok(()) };
     let (id, import) = (link.label.place(context.state)?.id(), context.import);
     if lookup::machine(context.state, &id)?.is_none() && !matches!(change, LinkChange::Rename(_)) {
@@ -170,19 +170,15 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
 }
 
 /// Adds the current import to the supporting imports of the guesses that `link` agrees with.
-fn confirm<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-    link: &SourceLink,
-) -> Result<(), StateError> {
+fn confirm(context: &mut ApplyContext<'_>, machine: &MachineId, link: &SourceLink) -> Result<(), StateError> {
     let renames = renames_of(context.state, machine)?;
     guesses::confirm(context, machine, |guess| link.supports_guess(guess, &renames))
 }
 
 /// Called when `machine` gets the id `source`. An earlier import may have repeated one of its keys under that id while
 /// the id was unknown. The first such import now gets a claim on the key, because it turns out to agree.
-fn claim_repeated_keys<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn claim_repeated_keys(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     source: &MachineId,
 ) -> Result<(), StateError> {
@@ -212,8 +208,8 @@ fn claim_repeated_keys<S: State>(
 }
 
 /// Records a guess if the row of `device` was matched to `machine` by an id or a key that only earlier imports support.
-fn note_row_by_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn note_row_by_id(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     device: Uuid,
     facts: &[DeviceFact],
@@ -242,8 +238,8 @@ fn note_row_by_id<S: State>(
 /// Records a guess for a row of the import `by` that has `key` and the id `source`, but no computer name. The row
 /// confirms the key's computer only through the id, and the reverse. So the guess depends on both `id_imports` and the
 /// key's first import.
-fn note_agreement<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn note_agreement(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
     (source, id_imports): (&MachineId, &[RequestId]),
     by: Option<RequestId>,
@@ -260,8 +256,8 @@ fn note_agreement<S: State>(
 
 /// Marks `keys` as belonging to another computer with the same name, so that the users of `machine` do not get them.
 /// While this change waits for approval, it applies only to new users.
-fn note_namesake<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn note_namesake(
+    context: &mut ApplyContext<'_>,
     link: &SourceLink,
     machine: &MachineId,
     keys: &[KeyRecord],
@@ -286,8 +282,8 @@ fn note_import(usage: &mut Usage, source: &MachineId, import: Option<RequestId>)
     imports.extend(import.filter(|import| imports.len() < CLAIMS_MAX && !imports.contains(import)));
 }
 
-fn edit_pasts<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn edit_pasts(
+    context: &mut ApplyContext<'_>,
     keys: &[KeyRecord],
     change: impl Fn(&KeyRecord, &mut KeyPast),
 ) -> Result<(), StateError> {
@@ -300,17 +296,14 @@ fn edit_pasts<S: State>(
 }
 
 /// Whether `key` was matched to its computer by a source id that `machine` does not have.
-pub(super) fn lacks_id_of<R: Rows>(rows: &R, machine: &MachineId, key: KeyId) -> Result<bool, StateError> {
+pub(super) fn lacks_id_of(rows: &dyn Rows, machine: &MachineId, key: KeyId) -> Result<bool, StateError> {
     let Some(Joined { source, .. }) = KeyPast::of(rows, key)?.joined else { return Ok(false) };
     let mut ids = stated_ids_of(rows, machine)?.into_keys().chain(source_ids_of(rows, machine)?);
     Ok(!machine.has_host_of(&source) && !ids.any(|id| id.has_host_of(&source)))
 }
 
 /// Records, after `key` has moved, whether its new computer lacks the source id by which the key was matched.
-pub(crate) fn note_moved<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-) -> Result<(), StateError> {
+pub(crate) fn note_moved(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
     let mut past = KeyPast::of(context.state, key.id)?;
     if let Some(joined) = &mut past.joined {
         joined.has_left = lacks_id_of(context.state, &key.machine, key.id)?;
@@ -321,8 +314,8 @@ pub(crate) fn note_moved<S: State>(
 
 /// Removes the support of `import` from the source ids of `machine`, and detaches the ids that no other import
 /// supports. Returns false if that waits for approval.
-pub(super) fn undo<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn undo(
+    context: &mut ApplyContext<'_>,
     import: RequestId,
     machine: &MachineId,
 ) -> Result<bool, ApplyError> {
@@ -360,8 +353,8 @@ enum Detached {
 
 /// Removes the id `source` from `machine`, and moves the keys that were matched by that id back to a record named after
 /// the id. `description` appears in the request for approval, if one is needed.
-fn detach_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn detach_id(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     source: &MachineId,
     description: String,
@@ -410,10 +403,7 @@ fn detach_id<S: State>(
 }
 
 /// Once `machine` has had many source ids, forgets those that it no longer has and that matched none of its keys.
-fn forget_unused_ids<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-) -> Result<(), StateError> {
+fn forget_unused_ids(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), StateError> {
     if stated_ids_of(context.state, machine)?.len() < FORMER_IDS_MAX {
         return Ok(());
     }
@@ -426,8 +416,8 @@ fn forget_unused_ids<S: State>(
     })
 }
 
-fn drop_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn drop_id(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     source: &MachineId,
 ) -> Result<(), StateError> {
@@ -436,8 +426,8 @@ fn drop_id<S: State>(
 }
 
 /// Stops `source` from resolving to `machine`. Unlike after [`drop_id`], an undo still finds the keys that it matched.
-fn free_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn free_id(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     source: &MachineId,
 ) -> Result<(), StateError> {

@@ -31,10 +31,10 @@ use crate::legacy;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::salvage::Subject;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
     import: RequestId,
     keys: &[KeyId],
     machines: &[MachineId],
@@ -71,8 +71,8 @@ pub(crate) fn apply<S: State>(
 /// Refuses an importer's undo that would let a key be revealed without approval. At level 12, that requirement does not
 /// follow a key to another computer. An undo needs no secret, so an importer could otherwise remove it from any key, by
 /// moving the key back or by withdrawing it in favour of a copy on another computer.
-fn check_still_requires_approval<S: State>(
-    context: &ApplyContext<'_, S>,
+fn check_still_requires_approval(
+    context: &ApplyContext<'_>,
     import: RequestId,
     id: KeyId,
 ) -> Result<(), ApplyError> {
@@ -103,8 +103,8 @@ fn check_still_requires_approval<S: State>(
 
 /// Removes the claim of `import` on a key. The remaining claims decide where the key goes; without any, it is
 /// withdrawn. A key that a device has also sent stays as it is, with the date that the rule for wiped disks needs.
-fn undo_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn undo_key(
+    context: &mut ApplyContext<'_>,
     (import, began_at): (RequestId, Timestamp),
     id: KeyId,
 ) -> Result<(), ApplyError> {
@@ -192,8 +192,8 @@ fn undo_key<S: State>(
 }
 
 /// Gives `key` the creation date that its remaining claims state. Without one, the next import can supply the date.
-fn reset_date<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn reset_date(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
     sources: &KeySources,
 ) -> Result<(), StateError> {
@@ -206,8 +206,8 @@ fn reset_date<S: State>(
 }
 
 /// Applies `verdict` to a key that is out of use, or disputes it if its computer depends on forgotten imports.
-fn bring_back<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn bring_back(
+    context: &mut ApplyContext<'_>,
     (import, id): (RequestId, KeyId),
     verdict: Verdict,
     reason: &str,
@@ -221,8 +221,8 @@ fn bring_back<S: State>(
     refile::change_state(context, id, verdict, reason)
 }
 
-fn dispute_until_imported<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn dispute_until_imported(
+    context: &mut ApplyContext<'_>,
     import: RequestId,
     id: KeyId,
 ) -> Result<(), StateError> {
@@ -235,8 +235,8 @@ fn dispute_until_imported<S: State>(
 
 /// Repeats the part of an undo lost in a restore that gives nobody access: withdraws a key that only `import` and other
 /// undone imports have brought. The key's claims stay, so that a full undo still finds it.
-pub(crate) fn withdraw_only<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn withdraw_only(
+    context: &mut ApplyContext<'_>,
     import: RequestId,
     id: KeyId,
 ) -> Result<(), ApplyError> {
@@ -265,8 +265,8 @@ pub(crate) fn withdraw_only<S: State>(
 
 /// If the key that has `id` is withdrawn or undone, gives the id to its only remaining rival (a disputed key that was
 /// sent with the same id). Rivals that only the import `undone` has brought do not count. Returns whether the id moved.
-fn promote_sole_rival<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn promote_sole_rival(
+    context: &mut ApplyContext<'_>,
     id: KeyId,
     undone: RequestId,
 ) -> Result<bool, ApplyError> {
@@ -306,8 +306,8 @@ fn promote_sole_rival<S: State>(
 
 /// Undoes what `import` said about a computer: its OU, source ids, retirement and users. Returns whether the import's
 /// rows were taken back, which is false if there are none or if the change waits for approval.
-fn undo_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn undo_machine(
+    context: &mut ApplyContext<'_>,
     import: RequestId,
     id: &MachineId,
 ) -> Result<bool, ApplyError> {

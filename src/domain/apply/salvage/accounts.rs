@@ -15,7 +15,7 @@ use crate::apply::access::{invitations, leavers, people};
 use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::salvage::Cost;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// A salvaged mark of a disabled account, with the people and names in the cluster that it applies to.
 pub(super) struct DisabledAccount<'a> {
@@ -31,8 +31,8 @@ pub(super) struct DisabledAccount<'a> {
 
 impl<'a> DisabledAccount<'a> {
     /// Looks up whom `mark` applies to. In the source, its person had `name` and the `other_names`.
-    pub fn of<R: Rows>(
-        rows: &R,
+    pub fn of(
+        rows: &dyn Rows,
         (name, other_names): (&UserName, &[UserName]),
         mark: &'a Disabled,
     ) -> Result<Self, StateError> {
@@ -66,7 +66,7 @@ impl<'a> DisabledAccount<'a> {
     }
 
     /// Whether the cluster has no person, computer or profile under any of the names.
-    pub fn is_unknown<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+    pub fn is_unknown(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         Ok(self.holders.is_empty()
             && self.freed.is_empty()
             && !self.unheld.is_empty()
@@ -85,7 +85,7 @@ impl<'a> DisabledAccount<'a> {
 
     /// Marks the people as disabled again, or adds the lost accounts to their existing marks. Returns whether that
     /// invalidated more certificates.
-    pub fn apply<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<bool, ApplyError> {
+    pub fn apply(mut self, context: &mut ApplyContext<'_>) -> Result<bool, ApplyError> {
         if let Some(stand_in) = Person::with_names(&self.unheld, context.at) {
             people::save(context, &stand_in)?;
             self.holders.push((self.unheld[0].clone(), stand_in));
@@ -113,7 +113,7 @@ impl<'a> DisabledAccount<'a> {
 
     /// Revokes what the release or erasure of a name would have revoked if the account had been marked as disabled
     /// then. Later profiles belong to the name's next holder, and stay.
-    fn end_former_holder<S: State>(&self, context: &mut ApplyContext<'_, S>) -> Result<bool, ApplyError> {
+    fn end_former_holder(&self, context: &mut ApplyContext<'_>) -> Result<bool, ApplyError> {
         let mut has_changed = false;
         for (name, at) in &self.freed {
             let account = person_of(name.name());
@@ -136,8 +136,8 @@ impl<'a> DisabledAccount<'a> {
 
 /// Invalidates the certificates issued before `until` for the name with this `digest`. For staff, also cancels their
 /// requests and grants. Returns whether anything changed.
-pub(super) fn end_certificates<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn end_certificates(
+    context: &mut ApplyContext<'_>,
     digest: RequestId,
     until: Timestamp,
 ) -> Result<bool, StateError> {

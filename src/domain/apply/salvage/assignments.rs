@@ -12,12 +12,12 @@ use crate::access::records::releases::{FoundBy, found_at, released_at};
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::control::need;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
 /// The edit that unassigns a leaver again, if the computer was reassigned to them while the release of their name was
 /// lost. `ended` is the leaver's assignment in the source of the salvage. Releases are salvaged before assignments.
-pub(super) fn without_leaver<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn without_leaver(
+    context: &ApplyContext<'_>,
     name: &MachineId,
     ended: &Assignment,
 ) -> Result<Option<AccessEdit>, StateError> {
@@ -48,8 +48,8 @@ pub(super) fn without_leaver<S: State>(
 
 /// Ends the cluster's counterpart of `ended`, an assignment in the source of the salvage. Returns whether anything
 /// changed.
-pub(super) fn end_assignment<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn end_assignment(
+    context: &mut ApplyContext<'_>,
     name: &MachineId,
     ended: &Assignment,
 ) -> Result<bool, StateError> {
@@ -66,8 +66,8 @@ pub(super) fn end_assignment<S: State>(
 
 /// When the release of `user`, made at the time `at`, took effect on this computer. A salvage may be interrupted
 /// between storing the release and applying it here.
-fn release_arrived_at<S: State>(
-    context: &ApplyContext<'_, S>,
+fn release_arrived_at(
+    context: &ApplyContext<'_>,
     access: &MachineAccess,
     user: &UserName,
     at: Timestamp,
@@ -78,8 +78,8 @@ fn release_arrived_at<S: State>(
     Ok(salvage.map_or(at, |salvage| salvage.max(end.unwrap_or(context.at))))
 }
 
-fn reapply_end<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn reapply_end(
+    context: &mut ApplyContext<'_>,
     name: &MachineId,
     ended: &Assignment,
 ) -> Result<bool, StateError> {

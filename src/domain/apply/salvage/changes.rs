@@ -28,11 +28,11 @@ use crate::salvage::{
 };
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Applies `changes`. The outcome is [`SalvageOutcome::Differs`] for a change that a person must still repeat.
-pub(in crate::apply) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(in crate::apply) fn apply(
+    context: &mut ApplyContext<'_>,
     changes: &[LostChange],
     is_handed_over: bool,
 ) -> Result<Reply, ApplyError> {
@@ -59,8 +59,8 @@ pub(super) fn beyond_quota() -> Refusal {
     Refusal::Denied("an old node may not hand this over: stop it, and run `strongroom salvage`".to_owned())
 }
 
-fn apply_one<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn apply_one(
+    context: &mut ApplyContext<'_>,
     lost: &LostChange,
     is_handed_over: bool,
 ) -> Result<SalvageOutcome, ApplyError> {
@@ -133,10 +133,7 @@ fn apply_one<S: State>(
 
 /// Whether an old node must not hand over this change. The node may be stolen, so it must not decide which identities
 /// open the backups, lock out the help desk, stop agents, or make sessions impossible to end.
-fn is_forbidden_for_old_node<S: State>(
-    context: &ApplyContext<'_, S>,
-    lost: &LostChange,
-) -> Result<bool, ApplyError> {
+fn is_forbidden_for_old_node(context: &ApplyContext<'_>, lost: &LostChange) -> Result<bool, ApplyError> {
     let is_half_used =
         || HandedOver::current(context.state).map(|quota| quota.used.people >= HANDED_OVER_MAX.people / 2);
     Ok(match &lost.change {
@@ -166,7 +163,7 @@ fn is_forbidden_for_old_node<S: State>(
 
 /// Whether the change is in the cluster's own audit trail. Where audit records have expired, hashes cannot be compared,
 /// so the time decides. Otherwise an old disk would bring erased records back.
-fn is_in_trail<R: Rows>(rows: &R, lost: &LostChange) -> Result<bool, StateError> {
+fn is_in_trail(rows: &dyn Rows, lost: &LostChange) -> Result<bool, StateError> {
     let (Some(origin), expiry) = (lost.origin, lookup::audit_expiry(rows)?) else { return Ok(false) };
     let has_expired = origin.sequence <= expiry.last.sequence && lost.at <= expiry.last_at;
     Ok(has_expired || lookup::audit_head_at(rows, origin.sequence)? == Some(origin))
@@ -174,7 +171,7 @@ fn is_in_trail<R: Rows>(rows: &R, lost: &LostChange) -> Result<bool, StateError>
 
 /// Whether the cluster has made a later decision about the same subject. The kinds not listed here need no stored
 /// decision, because the rights that they end record when they began.
-fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, StateError> {
+fn is_overruled(context: &ApplyContext<'_>, lost: &LostChange) -> Result<bool, StateError> {
     let existing =
         lost.change.machine().map(|name| machines::find_machine(context, name)).transpose()?.flatten();
     let id = existing.as_ref().map(|machine| &machine.id).or(lost.change.machine());
@@ -223,7 +220,7 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
     Ok(false)
 }
 
-fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost, ApplyError> {
+fn cost(context: &ApplyContext<'_>, change: &Change) -> Result<Cost, ApplyError> {
     Ok(match change {
         Change::Reveal(_) | Change::KeyGuarded { .. } => Cost::Records(1),
         Change::Device { device, .. } => devices::cost_of_device(device),
@@ -248,7 +245,7 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
 }
 
 /// Applies as much of the change as is safe. Returns whether that changed anything that has no audit record of its own.
-fn reapply<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, ApplyError> {
+fn reapply(context: &mut ApplyContext<'_>, lost: &LostChange) -> Result<bool, ApplyError> {
     let at = lost.at.min(context.at);
     match &lost.change {
         Change::Reveal(entry) => drop(reconcile::record_once(context, entry, false)?),
@@ -330,7 +327,7 @@ fn reapply<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Re
 }
 
 /// Whether part of the change is still left for a person or a node to carry out.
-fn needs_follow_up<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, StateError> {
+fn needs_follow_up(context: &ApplyContext<'_>, lost: &LostChange) -> Result<bool, StateError> {
     let (rows, at) = (&*context.state, lost.at);
     Ok(match &lost.change {
         Change::NodeRemoved { id } => people::is_member_since(context, *id, at)?,

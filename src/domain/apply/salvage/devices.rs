@@ -16,11 +16,11 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::reports::lookup;
 use crate::salvage::Cost;
-use crate::state::{Row as _, State, StateError};
+use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
 
 /// Stores `device`, which the source had at the time `at`, alongside any other devices with the same name.
-pub(super) fn enrol<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn enrol(
+    context: &mut ApplyContext<'_>,
     device: &DeviceRecord,
     lost_key: Option<&EnrolmentKeyRecord>,
     at: Timestamp,
@@ -68,8 +68,8 @@ pub(super) fn enrol<S: State>(
 
 /// Counts an enrolment with the enrolment key `lost`. If the cluster lacks that key, it is stored as revoked: it enrols
 /// nobody, but an officer can still revoke its devices.
-fn count_use<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn count_use(
+    context: &mut ApplyContext<'_>,
     lost: &EnrolmentKeyRecord,
 ) -> Result<EnrolmentKeyRecord, StateError> {
     let unknown = || EnrolmentKeyRecord { enrolled: 0, is_revoked: true, ..lost.clone() };
@@ -85,8 +85,8 @@ fn is_for_one_machine(key: &EnrolmentKeyRecord) -> bool {
 }
 
 /// Revokes the devices that had enrolled as `machine` before the time `at`.
-pub(super) fn revoke<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn revoke(
+    context: &mut ApplyContext<'_>,
     machine: &MachineId,
     at: Timestamp,
 ) -> Result<(), StateError> {
@@ -95,8 +95,8 @@ pub(super) fn revoke<S: State>(
     devices.into_iter().try_for_each(|device| revoke_device(context, device))
 }
 
-pub(super) fn reject<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn reject(
+    context: &mut ApplyContext<'_>,
     name: &MachineId,
     device: DeviceId,
 ) -> Result<(), ApplyError> {
@@ -107,8 +107,8 @@ pub(super) fn reject<S: State>(
     Ok(())
 }
 
-pub(super) fn revoke_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn revoke_key(
+    context: &mut ApplyContext<'_>,
     id: EnrolmentKeyId,
     with_devices: bool,
 ) -> Result<(), ApplyError> {
@@ -124,10 +124,7 @@ pub(super) fn cost_of_device(device: &DeviceRecord) -> Cost {
 }
 
 /// Revoking an enrolment key together with its devices counts once for the key and once for each device.
-pub(super) fn cost_of_key<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: EnrolmentKeyId,
-) -> Result<Cost, StateError> {
+pub(super) fn cost_of_key(context: &ApplyContext<'_>, id: EnrolmentKeyId) -> Result<Cost, StateError> {
     let key = context.state.row::<EnrolmentKeyRecord>(id.0.as_bytes())?.filter(|key| !key.revokes_devices);
     Ok(Cost::Endings(key.map_or(0, |key| u64::from(key.enrolled) + 1)))
 }

@@ -5,12 +5,9 @@ use crate::apply::ApplyContext;
 use crate::apply::machines::earlier::note_users;
 use crate::command::SalvagedKey;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::{StateError, StateExt as _};
 
-pub(super) fn store<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    salvaged: &SalvagedKey,
-) -> Result<(), StateError> {
+pub(super) fn store(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result<(), StateError> {
     let existing = lookup::machine(context.state, &salvaged.key.machine)?;
     let mut machine = put_key(context, salvaged, existing)?;
     note_users(context, &mut machine, users_until(salvaged, context.at).collect());

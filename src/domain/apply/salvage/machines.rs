@@ -25,11 +25,11 @@ use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Change, LostChange, Subject};
 use crate::state::growth::AddedRow as _;
-use crate::state::{State, StateError};
+use crate::state::{StateError, StateExt as _};
 
 /// The computer that `name` resolves to.
-pub(super) fn find_machine<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn find_machine(
+    context: &ApplyContext<'_>,
     name: &MachineId,
 ) -> Result<Option<MachineRecord>, StateError> {
     lookup::machine(context.state, &resolve(context.state, name, "")?.id())
@@ -37,8 +37,8 @@ pub(super) fn find_machine<S: State>(
 
 /// The computers that may have had the ID `name`. The bare host name is searched too, because a search with the domain
 /// stops at the current holder.
-pub(super) fn machines_once_called<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn machines_once_called(
+    context: &ApplyContext<'_>,
     name: &MachineId,
 ) -> Result<BTreeSet<MachineId>, StateError> {
     let mut found = BTreeSet::from_iter(find_by_name(context.state, name)?);
@@ -52,8 +52,8 @@ pub(super) fn machines_once_called<S: State>(
 
 /// Rewrites `lost` to the current ID of its computer, if the cluster has renamed that computer. Another computer may
 /// have the old ID by now.
-pub(super) fn under_new_id<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn under_new_id(
+    context: &ApplyContext<'_>,
     lost: &LostChange,
 ) -> Result<Option<LostChange>, StateError> {
     let Some((old, first_seen)) = lost.change.machine().zip(lost.first_seen) else { return Ok(None) };
@@ -84,18 +84,14 @@ pub(super) fn under_new_id<S: State>(
 }
 
 /// Whether `id` is the id of `machine`, or a former one.
-fn has_had_id<S: State>(
-    context: &ApplyContext<'_, S>,
-    machine: &MachineId,
-    id: &MachineId,
-) -> Result<bool, StateError> {
+fn has_had_id(context: &ApplyContext<'_>, machine: &MachineId, id: &MachineId) -> Result<bool, StateError> {
     Ok(machine == id
         || lookup::access(context.state, machine)?.is_some_and(|access| access.former_ids.contains(id)))
 }
 
 /// Marks the active ones of `keys` as disclosed at the time `at`. Returns whether there were any.
-pub(super) fn disclose<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn disclose(
+    context: &mut ApplyContext<'_>,
     keys: &[KeyId],
     at: Timestamp,
 ) -> Result<bool, StateError> {
@@ -111,8 +107,8 @@ pub(super) fn disclose<S: State>(
 
 /// Marks the computer as lost. The source's evidence of encryption is used, because the cluster may also lack the last
 /// report before the loss.
-pub(super) fn mark_lost<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn mark_lost(
+    context: &mut ApplyContext<'_>,
     name: &MachineId,
     loss: &Loss,
 ) -> Result<(), ApplyError> {
@@ -131,8 +127,8 @@ pub(super) fn mark_lost<S: State>(
 }
 
 /// The computer, unless its device has checked in since the time `at`, which would have ended its retirement.
-fn unused_since<S: State>(
-    context: &ApplyContext<'_, S>,
+fn unused_since(
+    context: &ApplyContext<'_>,
     name: &MachineId,
     at: Timestamp,
 ) -> Result<Option<MachineRecord>, StateError> {
@@ -144,8 +140,8 @@ fn unused_since<S: State>(
 /// Retires the computer as of now, so that a forged retirement cannot shorten the wait for a purge. The change does not
 /// say which keys the computer had, so they are [protected from a purge](holds), except those that were `purged` with
 /// it. Returns whether any such protection changed.
-pub(super) fn retire<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn retire(
+    context: &mut ApplyContext<'_>,
     name: &MachineId,
     (cause, reason): (RetiredBy, &str),
     at: Timestamp,
@@ -172,8 +168,8 @@ pub(super) fn retire<S: State>(
 
 /// Salvages a purge as a retirement. The keys stay, because no disk can prove that two officers agreed. A separate
 /// change revokes the device. The purge freed the computer's name, as a rename does. Returns whether anything changed.
-pub(super) fn retire_purged<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn retire_purged(
+    context: &mut ApplyContext<'_>,
     name: &MachineId,
     keys: &[KeyId],
     at: Timestamp,
@@ -186,8 +182,8 @@ pub(super) fn retire_purged<S: State>(
 
 /// [Protects from a purge](holds) those `keys` of `home` that the cluster has on another computer, or on one that it
 /// retired before the time `at` or will retire with the next import. Returns whether anything changed.
-pub(super) fn hold_in_use<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn hold_in_use(
+    context: &mut ApplyContext<'_>,
     (home, is_lasting): (&MachineId, bool),
     keys: &[KeyId],
     at: Timestamp,
@@ -213,8 +209,8 @@ pub(super) fn hold_in_use<S: State>(
 
 /// Whether the computer that was purged at the time `at` still exists, and has not come back into use. A record created
 /// after `at` counts as that computer only if it has one of the purged `keys`.
-pub(super) fn awaits_purge<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn awaits_purge(
+    context: &ApplyContext<'_>,
     name: &MachineId,
     keys: &[KeyId],
     at: Timestamp,
@@ -227,8 +223,8 @@ pub(super) fn awaits_purge<S: State>(
     Ok(is_same_machine && Subject::Retirement(&machine.id).decided_at(context.state)? <= Some(at))
 }
 
-pub(super) fn withdraw_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn withdraw_key(
+    context: &mut ApplyContext<'_>,
     id: KeyId,
     fingerprint: Fingerprint,
     reason: &str,
@@ -245,8 +241,8 @@ pub(super) fn withdraw_key<S: State>(
 
 /// Takes a key out of use, unless a device has sent it or an officer has decided about it. Returns whether it did. The
 /// key is only marked as disputed, because the lost import may be the wrong one, and nobody can undo a lost import.
-pub(super) fn overrule_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn overrule_key(
+    context: &mut ApplyContext<'_>,
     id: KeyId,
     fingerprint: Fingerprint,
 ) -> Result<bool, StateError> {
@@ -273,8 +269,8 @@ pub(super) fn overrule_key<S: State>(
 }
 
 /// Stores the [`KeyPast`] of a lost secret until the key itself is salvaged. Returns whether anything changed.
-pub(super) fn store_awaited_past<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn store_awaited_past(
+    context: &mut ApplyContext<'_>,
     secret: Fingerprint,
     lost: &KeyPast,
 ) -> Result<bool, StateError> {
@@ -291,8 +287,8 @@ pub(super) fn store_awaited_past<S: State>(
 /// Salvages the move of a key by withholding it from the users of its current computer, unless that is already `to`.
 /// Repeating the move would give the key to another computer's users. An import may have moved the key from `from` to a
 /// third computer in the meantime.
-pub(super) fn withhold<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn withhold(
+    context: &mut ApplyContext<'_>,
     id: KeyId,
     (from, to): (&MachineId, &MachineId),
     shares_name: bool,
@@ -310,8 +306,8 @@ pub(super) fn withhold<S: State>(
 
 /// Withholds `key` from the users of its computer and protects it from a purge, until an officer decides about it or it
 /// reaches `home`.
-pub(super) fn await_move<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn await_move(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
     home: Option<&MachineId>,
 ) -> Result<(), StateError> {

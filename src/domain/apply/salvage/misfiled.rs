@@ -17,11 +17,11 @@ use crate::apply::machines::freed_names;
 use crate::policy::Domains;
 use crate::reports::lookup;
 use crate::salvage::Misfiled;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
 /// Marks the records that were wrongly renamed after the time `at` as in doubt. Returns whether there are any.
-pub(super) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn apply(
+    context: &mut ApplyContext<'_>,
     lost: &Misfiled,
     at: Timestamp,
 ) -> Result<bool, StateError> {
@@ -42,8 +42,8 @@ pub(super) fn apply<S: State>(
 }
 
 /// Whether a wrongly renamed record is still in doubt.
-pub(super) fn is_open<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn is_open(
+    context: &ApplyContext<'_>,
     lost: &Misfiled,
     at: Timestamp,
 ) -> Result<bool, StateError> {
@@ -53,8 +53,8 @@ pub(super) fn is_open<S: State>(
 }
 
 /// Each record that was wrongly renamed after the time `at`, with the rename that would reverse the mistake.
-pub(super) fn wrongly_renamed<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn wrongly_renamed(
+    context: &ApplyContext<'_>,
     lost: &Misfiled,
     at: Timestamp,
 ) -> Result<Vec<(Computer, LostRename)>, StateError> {

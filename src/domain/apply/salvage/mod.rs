@@ -57,7 +57,7 @@ use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Cost, Decision, HandedOver, LastEnding, LastErasure, Subject, is_ending};
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, StateError, StateExt as _};
 
 /// The maximum number of sealed bytes in one command, as for [many escrows](super::ESCROWS_PER_ENTRY_MAX_BYTES).
 pub const SALVAGED_PER_ENTRY_MAX_BYTES: usize = super::ESCROWS_PER_ENTRY_MAX_BYTES;
@@ -67,7 +67,7 @@ impl SalvagedKey {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn without_users<R: Rows>(rows: &R, key: KeyRecord) -> Result<Self, StateError> {
+    pub fn without_users(rows: &dyn Rows, key: KeyRecord) -> Result<Self, StateError> {
         let history = match key.state {
             KeyState::Active => None,
             _ => Some(lookup::history(rows, key.id)?),
@@ -90,8 +90,8 @@ enum Presence {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn missing<R: Rows>(
-    rows: &R,
+pub fn missing(
+    rows: &dyn Rows,
     id: KeyId,
     fingerprint: &Fingerprint,
     package_bytes: Option<usize>,
@@ -106,8 +106,8 @@ pub fn missing<R: Rows>(
     Ok(None)
 }
 
-fn presence<R: Rows>(
-    rows: &R,
+fn presence(
+    rows: &dyn Rows,
     id: KeyId,
     fingerprint: &Fingerprint,
     package_bytes: Option<usize>,
@@ -133,7 +133,7 @@ fn presence<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateError> {
+pub fn salvaged(rows: &dyn Rows, key: KeyRecord) -> Result<SalvagedKey, StateError> {
     let mut seen = Vec::new();
     // Leave out the users if an import's guess has linked this computer to another name: undoing that import would not
     // find them after the salvage.
@@ -155,10 +155,7 @@ pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateE
     Ok(SalvagedKey { seen, ..SalvagedKey::without_users(rows, key)? })
 }
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    keys: &[SalvagedKey],
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, keys: &[SalvagedKey]) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Salvage, "may not bring back lost keys")?;
     check_count("keys", keys.len(), SALVAGED_PER_ENTRY_MAX)?;
     let size = |key: &KeyRecord| sealed::sealed_bytes(&key.sealed, &key.sealed_package);
@@ -188,8 +185,8 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Like [`apply`], for keys that an old node hands over. All are refused if they exceed the quota of old nodes.
-pub(crate) fn apply_handed_over<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply_handed_over(
+    context: &mut ApplyContext<'_>,
     keys: &[SalvagedKey],
 ) -> Result<Reply, ApplyError> {
     let size = |key: &KeyRecord| 1 + sealed::sealed_bytes(&key.sealed, &key.sealed_package) as u64 / 1024;
@@ -227,7 +224,7 @@ impl Decided {
 
 /// Stores the decisions of this command. A salvaged change is not a new decision, so it does not override other lost
 /// changes.
-pub(crate) fn note_decisions<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+pub(crate) fn note_decisions(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let Decided { subjects, has_ending, has_erasure } = std::mem::take(&mut context.decided);
     if (subjects.is_empty() && !has_ending) || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
         return Ok(());
@@ -244,10 +241,7 @@ pub(crate) fn note_decisions<S: State>(context: &mut ApplyContext<'_, S>) -> Res
     Ok(())
 }
 
-fn salvage_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    salvaged: &SalvagedKey,
-) -> Result<SalvageOutcome, ApplyError> {
+fn salvage_key(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result<SalvageOutcome, ApplyError> {
     let SalvagedKey { key, seen, instead_of, .. } = salvaged;
     match presence(context.state, key.id, &key.fingerprint, sealed::package_bytes(&key.sealed_package))? {
         Presence::Stored => return Ok(SalvageOutcome::KnownBefore),
@@ -283,7 +277,7 @@ fn salvage_key<S: State>(
 }
 
 /// Stores a salvaged key with its computer and users. The key is withheld, because it may belong to another disk.
-fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) -> Result<(), StateError> {
+fn store(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result<(), StateError> {
     let SalvagedKey { key, history, instead_of, .. } = salvaged;
     let (existing, now) = (lookup::machine(context.state, &key.machine)?, context.at);
     let (mut edit, is_new) = (AccessEdit::of(context, &key.machine, existing.as_ref())?, existing.is_none());
@@ -328,8 +322,8 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
 
 /// Writes the rows of a salvaged key, and returns the record of its computer for the caller to write. This does not
 /// update the last contact.
-fn put_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn put_key(
+    context: &mut ApplyContext<'_>,
     SalvagedKey { key, history, .. }: &SalvagedKey,
     existing: Option<MachineRecord>,
 ) -> Result<MachineRecord, StateError> {
@@ -354,7 +348,7 @@ fn users_until(salvaged: &SalvagedKey, now: Timestamp) -> impl Iterator<Item = (
 /// Stores the domain from the certificate of the agent that escrowed `key`. Otherwise a computer with the same name in
 /// another domain could take over the record. If a correction has moved the key, the certificate belongs to another
 /// computer, and is ignored.
-fn note_domain<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<(), StateError> {
+fn note_domain(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
     let KeyRecord { machine, escrowed_by, .. } = key;
     if MachineId::try_from(escrowed_by.name.clone()).is_ok_and(|agent_id| agent_id.has_host_of(machine)) {
         machine::note_domain(context, machine, domain_by(escrowed_by, ""))?;

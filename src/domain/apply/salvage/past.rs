@@ -18,7 +18,7 @@ use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::machines::MachineRecord;
 use crate::salvage::{Cost, MachinePast, Subject};
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError};
 
 /// This many users take about 1 KiB, and count as one record of the quota.
 const USERS_PER_RECORD: usize = 10;
@@ -26,10 +26,7 @@ const USERS_PER_RECORD: usize = 10;
 const MACHINES_READ_MAX: usize = 256;
 
 /// Stores `past`, and returns whether any of it was new.
-pub(super) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    past: &MachinePast,
-) -> Result<bool, ApplyError> {
+pub(super) fn apply(context: &mut ApplyContext<'_>, past: &MachinePast) -> Result<bool, ApplyError> {
     let mut is_news = false;
     if records_of(context, past)?.is_empty() {
         check_text("domain", &past.domain, TEXT_MAX_BYTES)?;
@@ -55,8 +52,8 @@ pub(super) fn apply<S: State>(
 
 /// Applies a salvaged release of `names` at the time `at` to the computers on which an earlier salvage recorded that
 /// person. The source of the release may not know those computers.
-pub(super) fn end_leaver<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn end_leaver(
+    context: &mut ApplyContext<'_>,
     names: &[UserName],
     at: Timestamp,
 ) -> Result<(), StateError> {
@@ -71,8 +68,8 @@ pub(super) fn end_leaver<S: State>(
 
 /// Ends the assignments that stale imports or devices have added since these `releases`. Returns whether there were
 /// any.
-fn end_leavers<S: State>(
-    context: &ApplyContext<'_, S>,
+fn end_leavers(
+    context: &ApplyContext<'_>,
     computer: &mut Computer,
     releases: &[Timestamp],
 ) -> Result<bool, StateError> {
@@ -84,7 +81,7 @@ fn end_leavers<S: State>(
 }
 
 /// The quota cost of `past`. It counts as removing access if it can take a key from a current user.
-pub(super) fn cost<S: State>(context: &ApplyContext<'_, S>, past: &MachinePast) -> Result<Cost, StateError> {
+pub(super) fn cost(context: &ApplyContext<'_>, past: &MachinePast) -> Result<Cost, StateError> {
     for machine in records_of(context, past)? {
         let computer = Computer::read(context.state, &machine, context.at)?;
         let is_reinstalled =
@@ -102,10 +99,7 @@ pub(super) fn cost<S: State>(context: &ApplyContext<'_, S>, past: &MachinePast) 
 }
 
 /// The cluster's records of the computer. There are several if a merge was lost.
-fn records_of<S: State>(
-    context: &ApplyContext<'_, S>,
-    past: &MachinePast,
-) -> Result<Vec<MachineRecord>, StateError> {
+fn records_of(context: &ApplyContext<'_>, past: &MachinePast) -> Result<Vec<MachineRecord>, StateError> {
     let (mut records, mut given_up) = (Vec::new(), Vec::new());
     for id in past.ids().take(1 + FORMER_IDS_MAX) {
         if let Some(machine) =
@@ -122,8 +116,8 @@ fn records_of<S: State>(
 }
 
 /// Whether `id` is an external system's ID that a lost change moved from `holder` to the computer of `past`.
-fn has_lost_external_id<S: State>(
-    context: &ApplyContext<'_, S>,
+fn has_lost_external_id(
+    context: &ApplyContext<'_>,
     id: &MachineId,
     holder: &MachineRecord,
     past: &MachinePast,
@@ -137,8 +131,8 @@ fn has_lost_external_id<S: State>(
 }
 
 /// The users about whom `past` knows more than the computer's record does, except those who have been erased since.
-fn missing_users<S: State>(
-    context: &ApplyContext<'_, S>,
+fn missing_users(
+    context: &ApplyContext<'_>,
     computer: &Computer,
     past: &MachinePast,
 ) -> Result<Vec<LostUser>, StateError> {
@@ -165,10 +159,7 @@ fn missing_users<S: State>(
 
 /// Stores the computer, unless it was purged, released or had its device revoked after the source first saw it. Returns
 /// whether it was stored.
-fn store_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    past: &MachinePast,
-) -> Result<bool, StateError> {
+fn store_machine(context: &mut ApplyContext<'_>, past: &MachinePast) -> Result<bool, StateError> {
     for id in past.ids() {
         if Subject::Enrolment(id).decided_at(context.state)? > Some(past.first_seen) {
             return Ok(false);

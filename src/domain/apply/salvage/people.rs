@@ -24,11 +24,11 @@ use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
 use crate::salvage::Cost;
 use crate::state::rows::number_key;
-use crate::state::{Row as _, State, StateError};
+use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
 
 /// Revokes the access that `name` had at the time `at`, and any access that they have obtained with it since.
-pub(super) fn revoke<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn revoke(
+    context: &mut ApplyContext<'_>,
     name: &str,
     spared: &[DeviceId],
     at: Timestamp,
@@ -53,8 +53,8 @@ pub(super) fn revoke<S: State>(
 
 /// The stored profile that has the same key as `new`, without the roles and groups that `new` lacks. `None` if there is
 /// nothing to remove.
-pub(super) fn reduced_profile<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn reduced_profile(
+    context: &ApplyContext<'_>,
     new: &ProfileRecord,
 ) -> Result<Option<ProfileRecord>, StateError> {
     let Some(old) = ProfileRecord::read(context.state, new.id())?.filter(|old| old.since < new.since) else {
@@ -74,8 +74,8 @@ pub(super) fn reduced_profile<S: State>(
 }
 
 /// Returns whether the profile has changed.
-pub(super) fn reduce_profile<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn reduce_profile(
+    context: &mut ApplyContext<'_>,
     new: &ProfileRecord,
 ) -> Result<bool, ApplyError> {
     let Some(reduced) = reduced_profile(context, new)? else { return Ok(false) };
@@ -94,27 +94,21 @@ pub(super) fn reduce_profile<S: State>(
     Ok(true)
 }
 
-pub(super) fn withdraw_invitation<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: RequestId,
-) -> Result<(), ApplyError> {
+pub(super) fn withdraw_invitation(context: &mut ApplyContext<'_>, id: RequestId) -> Result<(), ApplyError> {
     if let Some(invitation) = context.state.row(&id.row_key())? {
         invitations::withdraw(context, invitation)?;
     }
     Ok(())
 }
 
-pub(super) fn is_own_cluster<S: State>(
-    context: &ApplyContext<'_, S>,
-    cluster: ClusterId,
-) -> Result<bool, StateError> {
+pub(super) fn is_own_cluster(context: &ApplyContext<'_>, cluster: ClusterId) -> Result<bool, StateError> {
     Ok(lookup::cluster(context.state)?.is_some_and(|record| record.id == cluster))
 }
 
 /// Ends the sessions of `person` below `generation`, if `cluster` is this cluster. Returns whether that raised the
 /// generation.
-pub(super) fn sign_out<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn sign_out(
+    context: &mut ApplyContext<'_>,
     cluster: ClusterId,
     person: &str,
     generation: u64,
@@ -130,8 +124,8 @@ pub(super) fn sign_out<S: State>(
 }
 
 /// Whether the node that had `id` at the time `at` is a member. After a restore, another node may have its id.
-pub(super) fn is_member_since<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn is_member_since(
+    context: &ApplyContext<'_>,
     id: NodeId,
     at: Timestamp,
 ) -> Result<bool, StateError> {
@@ -140,8 +134,8 @@ pub(super) fn is_member_since<S: State>(
 }
 
 /// Revokes the node that had `id` at the time `at`. A member keeps its key until an operator removes it.
-pub(super) fn revoke_node<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn revoke_node(
+    context: &mut ApplyContext<'_>,
     id: NodeId,
     at: Timestamp,
 ) -> Result<(), ApplyError> {
@@ -165,8 +159,8 @@ pub(super) fn revoke_node<S: State>(
 }
 
 /// Releases `names` from the account that had them at the time `at`. Separate changes end its assignments and profiles.
-pub(super) fn release<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn release(
+    context: &mut ApplyContext<'_>,
     (name, names): (&UserName, &[UserName]),
     keeps_machines: bool,
     at: Timestamp,
@@ -192,8 +186,8 @@ pub(super) fn release<S: State>(
 
 /// Erases `name` from the computers that it had at the time `at`. Also erases the person, unless the name is in use
 /// again.
-pub(super) fn forget<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn forget(
+    context: &mut ApplyContext<'_>,
     name: &UserName,
     at: Timestamp,
 ) -> Result<(), StateError> {
@@ -223,22 +217,19 @@ pub(super) fn forget<S: State>(
     people::delete(context, person)
 }
 
-pub(super) fn cost_of_erasure<S: State>(
-    context: &ApplyContext<'_, S>,
-    name: &UserName,
-) -> Result<Cost, StateError> {
+pub(super) fn cost_of_erasure(context: &ApplyContext<'_>, name: &UserName) -> Result<Cost, StateError> {
     Ok(Cost::Endings(
         machines_of(context, &names_of(context, name)?, REFILED_PER_ENTRY_MAX)?.len() as u64 + 1,
     ))
 }
 
-fn names_of<S: State>(context: &ApplyContext<'_, S>, name: &UserName) -> Result<Vec<UserName>, StateError> {
+fn names_of(context: &ApplyContext<'_>, name: &UserName) -> Result<Vec<UserName>, StateError> {
     Ok(UserNames::in_force(context.state, name)?.iter().cloned().collect())
 }
 
 /// The first `max` computers that are assigned to any of `names`.
-pub(super) fn machines_of<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn machines_of(
+    context: &ApplyContext<'_>,
     names: &[UserName],
     max: usize,
 ) -> Result<Vec<UserMachine>, StateError> {

@@ -10,24 +10,16 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::latest::{CompliancePolicy, Policy};
 use crate::policy::PolicyRecord;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
 /// Whether the policy `lost`, which was set at the time `at`, is later than the one in force, and differs from it.
-pub(super) fn is_lost<S: State>(
-    context: &ApplyContext<'_, S>,
-    lost: &str,
-    at: Timestamp,
-) -> Result<bool, StateError> {
+pub(super) fn is_lost(context: &ApplyContext<'_>, lost: &str, at: Timestamp) -> Result<bool, StateError> {
     Ok(is_later(lost, at, lookup::policy_record(context.state)?.as_ref()))
 }
 
 /// Adds the restrictions of `lost` to the current policy. The record keeps its time, so that a policy from a later disk
 /// still applies, and the salvage keeps listing this one until an officer sets the policy.
-pub(super) fn restrict<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    lost: &str,
-    at: Timestamp,
-) -> Result<(), ApplyError> {
+pub(super) fn restrict(context: &mut ApplyContext<'_>, lost: &str, at: Timestamp) -> Result<(), ApplyError> {
     let record = lookup::policy_record(context.state)?;
     if !is_later(lost, at, record.as_ref()) {
         return Ok(());
@@ -52,8 +44,8 @@ pub(super) fn restrict<S: State>(
 }
 
 /// Whether the compliance policy `lost` is later than the one in force, and differs in what agents may change.
-pub(super) fn are_agent_limits_lost<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn are_agent_limits_lost(
+    context: &ApplyContext<'_>,
     lost: &str,
     at: Timestamp,
 ) -> Result<bool, StateError> {
@@ -63,8 +55,8 @@ pub(super) fn are_agent_limits_lost<S: State>(
 }
 
 /// Stops the agents that the compliance policy `lost` had stopped. The record keeps its time, as in [`restrict`].
-pub(super) fn restrict_agents<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn restrict_agents(
+    context: &mut ApplyContext<'_>,
     lost: &str,
     at: Timestamp,
 ) -> Result<(), ApplyError> {

@@ -16,11 +16,11 @@ use crate::apply::machines::{freed_names, guesses};
 use crate::machines::MachineRecord;
 use crate::policy::Domains;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
 /// Stores `lost` on the computer that matches `first_seen` or has one of the `keys`. Returns whether anything changed.
-pub(super) fn note<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn note(
+    context: &mut ApplyContext<'_>,
     lost: &LostRename,
     (first_seen, keys): (Option<Timestamp>, &[KeyId]),
 ) -> Result<bool, StateError> {
@@ -72,10 +72,7 @@ pub(super) fn note<S: State>(
 
 /// Stores `lost` on a record that was recreated only under its new ID. That record is not in doubt unless a stale
 /// import or device renames it back.
-fn note_under_new_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    lost: &LostRename,
-) -> Result<bool, StateError> {
+fn note_under_new_id(context: &mut ApplyContext<'_>, lost: &LostRename) -> Result<bool, StateError> {
     let Some(machine) = find_machine(context, &lost.to)? else { return Ok(false) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
     let has_changed =
@@ -88,8 +85,8 @@ fn note_under_new_id<S: State>(
 }
 
 /// Whether this rename keeps a record in doubt.
-pub(super) fn is_open<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn is_open(
+    context: &ApplyContext<'_>,
     from: &MachineId,
     to: &MachineId,
 ) -> Result<bool, StateError> {
@@ -129,8 +126,8 @@ fn last_use_of<'r>(domains: &Domains, computer: &'r Computer, name: &MachineId) 
 
 /// The doubt to store on this record. `None` if the cluster repeated the rename in time, or an officer has reviewed the
 /// record.
-fn remaining_doubt<S: State>(
-    context: &ApplyContext<'_, S>,
+fn remaining_doubt(
+    context: &ApplyContext<'_>,
     domains: &Domains,
     computer: &Computer,
     lost: &LostRename,

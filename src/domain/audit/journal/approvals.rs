@@ -40,8 +40,8 @@ impl DegradedAsk {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn open_approvals<R: Rows>(
-    rows: &R,
+pub fn open_approvals(
+    rows: &dyn Rows,
     own: &[JournalEntry],
     now: Timestamp,
 ) -> Result<Vec<Approval>, StateError> {
@@ -51,8 +51,8 @@ pub fn open_approvals<R: Rows>(
 }
 
 /// As [`open_approvals`], with the requests for many keys, which no reveal uses up.
-pub(super) fn open_requests<R: Rows>(
-    rows: &R,
+pub(super) fn open_requests(
+    rows: &dyn Rows,
     own: &[JournalEntry],
     now: Timestamp,
 ) -> Result<Vec<Approval>, StateError> {

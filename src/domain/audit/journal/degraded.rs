@@ -85,8 +85,8 @@ pub enum DegradedOutcome {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn judge_reveal<R: Rows>(
-    rows: &R,
+pub fn judge_reveal(
+    rows: &dyn Rows,
     pending: &PendingEntries<'_>,
     situation: &Situation<'_>,
     asked: &RevealRequest<'_>,
@@ -182,8 +182,8 @@ pub fn judge_reveal<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn judge_approval<R: Rows>(
-    rows: &R,
+pub fn judge_approval(
+    rows: &dyn Rows,
     pending: &PendingEntries<'_>,
     situation: &Situation<'_>,
     by: &Identity,
@@ -198,8 +198,8 @@ pub fn judge_approval<R: Rows>(
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn judge_decision<R: Rows>(
-    rows: &R,
+pub fn judge_decision(
+    rows: &dyn Rows,
     (pending, lists): (&PendingEntries<'_>, &HeldLists),
     situation: &Situation<'_>,
     (by, at): (&Identity, Timestamp),
@@ -256,8 +256,8 @@ pub fn judge_decision<R: Rows>(
 }
 
 /// Whether `entry` showed the key for this very request, and that may not be repeated any more.
-fn is_outdated<R: Rows>(
-    rows: &R,
+fn is_outdated(
+    rows: &dyn Rows,
     pending: &PendingEntries<'_>,
     entry: &JournalEntry,
     asked: &RevealRequest<'_>,
@@ -277,9 +277,9 @@ fn is_outdated<R: Rows>(
 
 impl DegradedReveal {
     /// How long this reveal may be repeated. `ask` is its request for approval, if a journal has that.
-    pub(crate) fn repeat_limit<R: Rows>(
+    pub(crate) fn repeat_limit(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         ask: Option<&DegradedAsk>,
     ) -> Result<RepeatLimit, StateError> {
         let approved_until = match (self.approval, ask) {
@@ -355,8 +355,8 @@ pub(super) struct Grounds<'a> {
 
 impl<'a> Grounds<'a> {
     /// `None` if the policy forbids decisions without a quorum.
-    pub fn read<R: Rows>(
-        rows: &R,
+    pub fn read(
+        rows: &dyn Rows,
         pending: &PendingEntries<'a>,
         situation: &Situation<'_>,
         at: Timestamp,
@@ -382,7 +382,7 @@ impl<'a> Grounds<'a> {
     }
 
     /// Recent reveals to `person`, or to everybody, including those in journals.
-    fn tally<R: Rows>(&self, rows: &R, person: Option<String>) -> Result<RevealTally, StateError> {
+    fn tally(&self, rows: &dyn Rows, person: Option<String>) -> Result<RevealTally, StateError> {
         let mut tally = access::lookup::reveals(rows, person)?;
         for reveal in self.unrecorded.iter().filter_map(|event| event.reveal()) {
             let counts = tally.person.as_ref().is_none_or(|person| reveal.by.person() == *person);
@@ -394,7 +394,7 @@ impl<'a> Grounds<'a> {
     }
 
     /// As apply does, but with the denials in journals. A refusal here leaves no trace.
-    pub fn check_denials<R: Rows>(&self, rows: &R, by: &Identity) -> Result<Result<(), Denial>, StateError> {
+    pub fn check_denials(&self, rows: &dyn Rows, by: &Identity) -> Result<Result<(), Denial>, StateError> {
         let person = by.person();
         let mut denied = access::lookup::denials(rows, &person)?.slots;
         let unrecorded = self.unrecorded.iter().filter(|event| event.is_denial());

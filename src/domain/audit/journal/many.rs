@@ -34,9 +34,9 @@ impl HeldLists {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds for all functions of this module.
-    pub fn open<R: Rows>(
+    pub fn open(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         own: &[JournalEntry],
         at: Timestamp,
     ) -> Result<Vec<ManyRequest>, StateError> {
@@ -63,9 +63,9 @@ impl HeldLists {
 
     /// Decides about a request of `by`. One that adds no machine [waits](DegradedOutcome::Waits) already, or is granted. A longer
     /// list is a new request in the place of the old one.
-    pub fn ask<R: Rows>(
+    pub fn ask(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         pending: &PendingEntries<'_>,
         situation: &Situation<'_>,
         (by, at): (&Identity, Timestamp),
@@ -114,9 +114,9 @@ impl HeldLists {
 
     /// Decides about a page of a request that was granted here or under a quorum. Returns the entries that must be in the journal
     /// before any key is shown. A retry needs none.
-    pub fn show<R: Rows>(
+    pub fn show(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         pending: &PendingEntries<'_>,
         situation: &Situation<'_>,
         (by, at): (&Identity, Timestamp),

@@ -8,6 +8,7 @@ use strongroom_values::ids::{LogPosition, Role, Timestamp};
 use super::line::read;
 use super::*;
 use crate::access::credentials::source::Source;
+use crate::state::StateExt as _;
 use crate::testing::identity;
 
 /// An export with a record of every event. Its lines and hashes must never change.
@@ -245,8 +246,6 @@ proptest! {
 
 #[test]
 fn a_stored_chain_is_broken_wherever_a_record_is_altered() {
-    use crate::state::State as _;
-
     let records = chain(&every_event()[..3]);
     for (place, broken_at) in [(None, None), (Some(0), Some(2)), (Some(2), Some(3))] {
         let mut state = crate::state::memory::Memory::default();

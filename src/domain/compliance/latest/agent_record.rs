@@ -56,7 +56,8 @@ pub struct Doubt {
 }
 
 impl Doubt {
-    pub(crate) fn covers(self, at: Timestamp) -> bool {
+    /// Whether the doubt held at the time `at`.
+    pub fn covers(self, at: Timestamp) -> bool {
         self.since <= at && self.until.is_none_or(|until| at < until)
     }
 }

@@ -50,7 +50,7 @@ impl CompliancePolicy {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn in_force<R: Rows>(rows: &R) -> Result<Self, StateError> {
+    pub fn in_force(rows: &dyn Rows) -> Result<Self, StateError> {
         let Some(record) = lookup::compliance_policy_record(rows)? else { return Ok(Self::default()) };
         let stored = Self::stored(&record.policy)?;
         Ok(if stored.groups.is_empty() {

@@ -71,7 +71,7 @@ impl ModeSubject {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn read<R: Rows>(rows: &R, id: &MachineId, called: &MachineId) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, id: &MachineId, called: &MachineId) -> Result<Self, StateError> {
         let (imported, access) = (machines::lookup::inventory(rows, id)?, access::lookup::access(rows, id)?);
         let subject = Self::listed(id, called, imported.as_ref(), access.as_ref());
         if !subject.may_wait {

@@ -30,7 +30,7 @@ use strongroom_values::tally::DAY_MS;
 use super::facts::VOLUMES_MAX;
 use super::state::{MachineState, VOLUME_STATE_MAX_BYTES};
 use crate::state::rows::{joined, row, terminated};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most runs of a machine. A laptop changes its state some ten times a year.
 pub const CHANGES_MAX: usize = 128;
@@ -204,8 +204,8 @@ pub struct RunEntry {
 }
 
 /// The history of a machine while reports are added to it. Runs are read when they are needed.
-pub struct ComplianceHistory<'a, S> {
-    rows: &'a S,
+pub struct ComplianceHistory<'a> {
+    rows: &'a dyn Rows,
     index: HistoryIndex,
     /// The index as its row has it.
     stored: HistoryIndex,
@@ -225,12 +225,12 @@ pub struct HistoryWrites {
     pub gone: Vec<Moment>,
 }
 
-impl<'a, S: Rows> ComplianceHistory<'a, S> {
+impl<'a> ComplianceHistory<'a> {
     /// Reads the history of `machine`.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails, here and in all functions below.
-    pub fn read(rows: &'a S, machine: &MachineId) -> Result<Self, StateError> {
+    pub fn read(rows: &'a dyn Rows, machine: &MachineId) -> Result<Self, StateError> {
         let none = || HistoryIndex { machine: machine.clone(), floor: None, runs: Vec::new() };
         let index: HistoryIndex = rows.row(&machine.row_key())?.unwrap_or_else(none);
         let (runs, changed) = (BTreeMap::new(), BTreeSet::new());
@@ -374,10 +374,10 @@ impl<'a, S: Rows> ComplianceHistory<'a, S> {
     }
 
     /// The runs, oldest first.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub fn runs(&mut self) -> Vec<ComplianceChange> {
         let firsts: Vec<Moment> = self.index.runs.iter().map(|run| run.first).collect();
-        firsts.into_iter().map(|first| self.run(first).unwrap().clone()).collect()
+        firsts.into_iter().map(|first| self.run(first).expect("it is in the index").clone()).collect()
     }
 }
 
@@ -442,17 +442,17 @@ mod tests {
     }
 
     /// An empty history.
-    fn begin(rows: &Memory) -> ComplianceHistory<'_, Memory> {
+    fn begin(rows: &Memory) -> ComplianceHistory<'_> {
         ComplianceHistory::read(rows, &"PC-0001".parse().unwrap()).unwrap()
     }
 
-    fn report(history: &mut ComplianceHistory<'_, Memory>, at: u64, error: u32) {
+    fn report(history: &mut ComplianceHistory<'_>, at: u64, error: u32) {
         history.add(ReportTime::new(Timestamp(at), Timestamp(at)), &state(error)).unwrap();
         history.bound(Timestamp(at)).unwrap();
     }
 
     /// Each run as its state, its beginning and its repeats.
-    fn runs(history: &mut ComplianceHistory<'_, Memory>) -> Vec<(u32, u64, Vec<u64>)> {
+    fn runs(history: &mut ComplianceHistory<'_>) -> Vec<(u32, u64, Vec<u64>)> {
         let run = |run: ComplianceChange| {
             (run.state.error.unwrap(), run.at.0, run.again.iter().map(|time| time.at.0).collect())
         };

@@ -14,7 +14,7 @@ use super::contact::LastReport;
 use super::facts::MachineReport;
 use super::history::{ComplianceHistory, Moment, ReportTime};
 use crate::state::rows::row;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// How far a device's clock may be ahead of the cluster's, in milliseconds, before its time is not believed.
 pub const CLOCK_AHEAD_MAX_MS: u64 = 10 * 60 * 1_000;
@@ -72,8 +72,8 @@ impl ComplianceRecord {
 }
 
 /// Merges reports with the stored ones of their machine. Rows are read only when a report needs them.
-pub struct ReportMerger<'a, S> {
-    rows: &'a S,
+pub struct ReportMerger<'a> {
+    rows: &'a dyn Rows,
     machine: &'a MachineId,
     /// The times of the newest report.
     pub last: Option<LastReport>,
@@ -84,14 +84,14 @@ pub struct ReportMerger<'a, S> {
     /// The name in the stored report; empty if there was none.
     pub name_before: String,
     /// The history, if it was read.
-    pub history: Option<ComplianceHistory<'a, S>>,
+    pub history: Option<ComplianceHistory<'a>>,
     /// The users who were seen on the machine, and when.
     pub seen: Vec<(UserName, Timestamp)>,
 }
 
-impl<'a, S: Rows> ReportMerger<'a, S> {
+impl<'a> ReportMerger<'a> {
     /// Begins with the stored rows of `machine`, whose last report is `last`.
-    pub fn new(rows: &'a S, machine: &'a MachineId, last: Option<LastReport>) -> Self {
+    pub fn new(rows: &'a dyn Rows, machine: &'a MachineId, last: Option<LastReport>) -> Self {
         let (name_before, seen) = (String::new(), Vec::new());
         Self { rows, machine, last, record: None, is_replaced: false, name_before, history: None, seen }
     }

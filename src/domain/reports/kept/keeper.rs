@@ -16,7 +16,7 @@ use super::{ChangedRows, KeptCensus};
 use crate::keys::KeyRecord;
 use crate::machines::MachineRecord;
 use crate::reports::{Bundle, MachineQuery, lookup};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most machines that one step reads for each purpose: some milliseconds.
 pub const STEP_MACHINES: usize = 128;
@@ -109,12 +109,7 @@ impl CensusKeeper {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails. All machines are then counted again.
-    pub fn step<S: Rows>(
-        &mut self,
-        rows: &S,
-        position: LogPosition,
-        now: Timestamp,
-    ) -> Result<(), StateError> {
+    pub fn step(&mut self, rows: &dyn Rows, position: LogPosition, now: Timestamp) -> Result<(), StateError> {
         let result = self.read(rows, now).inspect_err(|_| self.count_again());
         let (is_done, census) = (self.is_done(), Arc::make_mut(&mut self.census));
         census.is_current = is_done;
@@ -158,7 +153,7 @@ impl CensusKeeper {
         (self.recount, self.counted_to, self.machines, self.keys) = Default::default();
     }
 
-    fn read<S: Rows>(&mut self, rows: &S, now: Timestamp) -> Result<(), StateError> {
+    fn read(&mut self, rows: &dyn Rows, now: Timestamp) -> Result<(), StateError> {
         if now.0.saturating_add(CLOCK_BACK_MAX_MS) < self.now.0 {
             self.count_again();
             self.now = now;
@@ -182,7 +177,7 @@ impl CensusKeeper {
         Ok(())
     }
 
-    fn read_rules<S: Rows>(&mut self, rows: &S) -> Result<(), StateError> {
+    fn read_rules(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         let compliance = lookup::compliance_policy_record(rows)?.map_or(0, |record| record.version);
         let (versions, old) = ((compliance, lookup::policy_version(rows)?), self.census.rules.clone());
         // A state that was replaced may have other rules under the same versions.
@@ -198,7 +193,7 @@ impl CensusKeeper {
         Ok(())
     }
 
-    fn read_changed<S: Rows>(&mut self, rows: &S) -> Result<(), StateError> {
+    fn read_changed(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         for id in std::iter::from_fn(|| self.keys.pop_first()).take(STEP_MACHINES) {
             self.machines.extend(rows.row::<KeyRecord>(&id)?.map(|key| key.machine.row_key()));
         }
@@ -243,8 +238,8 @@ impl CensusKeeper {
 }
 
 /// Reads the `next` machines, until there is none or they have [`STEP_KEYS`].
-fn read_bundles<S: Rows>(
-    rows: &S,
+fn read_bundles(
+    rows: &dyn Rows,
     mut next: impl FnMut() -> Result<Option<MachineRecord>, StateError>,
 ) -> Result<Vec<Bundle>, StateError> {
     let (mut bundles, mut keys) = (Vec::new(), 0);

@@ -162,7 +162,7 @@ impl KeptCensus {
     }
 
     /// The row keys of the machines that match `needle`, in their order. The scan goes only as far as it is asked to.
-    pub(crate) fn candidates(&self, needle: &Needle) -> impl Iterator<Item = Vec<u8>> + use<'_> {
+    pub fn candidates(&self, needle: &Needle) -> impl Iterator<Item = Vec<u8>> + use<'_> {
         let kind = if needle.field == Field::Names { TextKind::Names } else { TextKind::Users };
         let whole =
             needle.is_whole.then(|| whole_name_bits(kind, needle.text.as_bytes())).into_iter().flatten();
@@ -233,7 +233,7 @@ impl KeptCensus {
 }
 
 /// The time of the last report by `past` of the machine with the row key `id`; 0 if there is none.
-fn last_report_by<R: Rows>(rows: &R, id: &[u8], past: Timestamp) -> Result<Timestamp, StateError> {
+fn last_report_by(rows: &dyn Rows, id: &[u8], past: Timestamp) -> Result<Timestamp, StateError> {
     let Ok(machine) = String::from_utf8_lossy(id).parse() else { return Ok(Timestamp(0)) };
     let contact = last_contact(rows, &machine)?;
     let Some(said) = contact.as_ref().and_then(|contact| contact.said.as_ref()) else {

@@ -17,7 +17,7 @@ use crate::machines::reported::record::CLOCK_AHEAD_MAX_MS;
 use crate::machines::reported::{ComplianceRecord, VolumeReport};
 use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::Domains;
-use crate::state::{Row, Rows, StateError};
+use crate::state::{Row, Rows, RowsExt as _, StateError};
 
 /// Most keys found, if no limit is given.
 pub const FIND_LIMIT_DEFAULT: usize = 100;
@@ -107,7 +107,7 @@ pub struct FoundKeys {
 /// # Errors
 /// [`LookupError::Invalid`] if the query is empty or its limit is above [`FIND_LIMIT_MAX`];
 /// [`LookupError::State`] if the storage fails.
-pub fn find<S: Rows>(rows: &S, query: &Query) -> Result<FoundKeys, LookupError> {
+pub fn find(rows: &dyn Rows, query: &Query) -> Result<FoundKeys, LookupError> {
     find_at(rows, query, super::heads(rows)?.last_stamp)
 }
 
@@ -115,7 +115,7 @@ pub fn find<S: Rows>(rows: &S, query: &Query) -> Result<FoundKeys, LookupError> 
 ///
 /// # Errors
 /// As [`find`].
-pub fn find_at<S: Rows>(rows: &S, query: &Query, at: Timestamp) -> Result<FoundKeys, LookupError> {
+pub fn find_at(rows: &dyn Rows, query: &Query, at: Timestamp) -> Result<FoundKeys, LookupError> {
     Ok(search(rows, query, at, FIND_ROWS_MAX)?.found)
 }
 
@@ -123,7 +123,7 @@ pub fn find_at<S: Rows>(rows: &S, query: &Query, at: Timestamp) -> Result<FoundK
 ///
 /// # Errors
 /// As [`find`].
-pub fn find_briefly<S: Rows>(rows: &S, query: &Query) -> Result<Option<FoundKeys>, LookupError> {
+pub fn find_briefly(rows: &dyn Rows, query: &Query) -> Result<Option<FoundKeys>, LookupError> {
     find_briefly_at(rows, query, super::heads(rows)?.last_stamp)
 }
 
@@ -131,8 +131,8 @@ pub fn find_briefly<S: Rows>(rows: &S, query: &Query) -> Result<Option<FoundKeys
 ///
 /// # Errors
 /// As [`find`].
-pub fn find_briefly_at<S: Rows>(
-    rows: &S,
+pub fn find_briefly_at(
+    rows: &dyn Rows,
     query: &Query,
     at: Timestamp,
 ) -> Result<Option<FoundKeys>, LookupError> {
@@ -140,12 +140,12 @@ pub fn find_briefly_at<S: Rows>(
     Ok((!search.gave_up).then_some(search.found))
 }
 
-fn search<'a, S: Rows>(
-    rows: &'a S,
+fn search<'a>(
+    rows: &'a dyn Rows,
     query: &'a Query,
     at: Timestamp,
     rows_max: usize,
-) -> Result<KeySearch<'a, S>, LookupError> {
+) -> Result<KeySearch<'a>, LookupError> {
     let limit = match query.limit {
         0 => FIND_LIMIT_DEFAULT,
         limit if limit <= FIND_LIMIT_MAX => limit,
@@ -200,8 +200,8 @@ fn newest_first(one: (&KeyRecord, Option<Timestamp>), other: (&KeyRecord, Option
 }
 
 /// A query that is being answered. Its steps return whether to go on.
-struct KeySearch<'a, S> {
-    rows: &'a S,
+struct KeySearch<'a> {
+    rows: &'a dyn Rows,
     query: &'a Query,
     users: UserFilter,
     /// The machines that the query may mean.
@@ -216,7 +216,7 @@ struct KeySearch<'a, S> {
     last_report: Option<(MachineId, Option<ComplianceRecord>)>,
 }
 
-impl<S: Rows> KeySearch<'_, S> {
+impl KeySearch<'_> {
     fn by_prefix(&mut self, prefix: &KeyIdPrefix) -> Result<bool, StateError> {
         self.each(&prefix.row_prefix(), |search, key: KeyRecord| {
             if !prefix.matches(key.id) {

@@ -25,7 +25,7 @@ pub(super) struct UserFilter {
 }
 
 impl UserFilter {
-    pub fn new<S: Rows>(rows: &S, query: &Query, at: Timestamp) -> Result<Self, StateError> {
+    pub fn new(rows: &dyn Rows, query: &Query, at: Timestamp) -> Result<Self, StateError> {
         let names =
             |user: &Option<UserName>| user.as_ref().map(|user| UserNames::of(rows, &query.domains, user));
         let (asked, own) = (names(&query.user).transpose()?, names(&query.seen_by).transpose()?);
@@ -39,16 +39,16 @@ impl UserFilter {
         self.asked.iter().flat_map(UserNames::iter).cloned().collect()
     }
 
-    pub fn admits_machine<S: Rows>(&self, rows: &S, machine: &MachineRecord) -> Result<bool, StateError> {
+    pub fn admits_machine(&self, rows: &dyn Rows, machine: &MachineRecord) -> Result<bool, StateError> {
         let access = self.at.map(|_| super::access(rows, &machine.id)).transpose()?.flatten();
         let has =
             |names: &UserNames| machine.user_names(access.as_ref()).iter().any(|user| names.contains(user));
         Ok(!self.names_another && self.people().all(has))
     }
 
-    pub fn admits_key<S: Rows>(
+    pub fn admits_key(
         &mut self,
-        rows: &S,
+        rows: &dyn Rows,
         machine: &MachineRecord,
         key: &MachineKeyState,
     ) -> Result<bool, StateError> {

@@ -29,8 +29,8 @@ pub struct ListMatches {
 ///
 /// # Errors
 /// [`LookupError::State`] if the storage fails.
-pub fn all_matches<S: Rows>(
-    rows: &S,
+pub fn all_matches(
+    rows: &dyn Rows,
     census: &KeptCensus,
     term: &Term,
     query: &Query,

@@ -36,7 +36,7 @@ use crate::access::people::{Person, UserNames};
 use crate::keys::prefix::KeyIdPrefix;
 use crate::legacy;
 use crate::machines::{MachineRecord, UserMachine};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most machines found, if no limit is given.
 pub const MACHINES_DEFAULT: usize = 20;
@@ -100,8 +100,8 @@ named!(FoundBy:
 ///
 /// # Errors
 /// [`LookupError::Invalid`] if the limit is above [`FIND_LIMIT_MAX`]; [`LookupError::State`] if the storage fails.
-pub fn search<S: Rows>(
-    rows: &S,
+pub fn search(
+    rows: &dyn Rows,
     census: &KeptCensus,
     term: &Term,
     query: &Query,
@@ -138,8 +138,8 @@ pub fn search<S: Rows>(
 }
 
 /// A search that is being answered. It takes no more candidates once its result is truncated.
-struct Search<'a, S> {
-    rows: &'a S,
+struct Search<'a> {
+    rows: &'a dyn Rows,
     term: &'a Term,
     query: &'a Query,
     at: Timestamp,
@@ -171,9 +171,9 @@ enum Match {
     User(UserName),
 }
 
-impl<'a, S: Rows> Search<'a, S> {
+impl<'a> Search<'a> {
     fn new(
-        rows: &'a S,
+        rows: &'a dyn Rows,
         term: &'a Term,
         query: &'a Query,
         at: Timestamp,

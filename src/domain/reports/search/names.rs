@@ -14,7 +14,7 @@ use crate::state::{Rows, StateError};
 const LINE_MAX_BYTES: usize = 1_024;
 
 /// The id of a machine, its serial number, and its other names, the newest first.
-pub(super) fn searched_names<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<String>, StateError> {
+pub(super) fn searched_names(rows: &dyn Rows, id: &MachineId) -> Result<Vec<String>, StateError> {
     let access = lookup::access(rows, id)?;
     let (record, imported) = match access {
         Some(_) => (None, None),

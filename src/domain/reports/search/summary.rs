@@ -57,11 +57,7 @@ named!(NoKey:
 );
 
 impl MachineSummary {
-    pub(super) fn read<S: Rows>(
-        rows: &S,
-        machine: &MachineRecord,
-        at: Timestamp,
-    ) -> Result<Self, StateError> {
+    pub(super) fn read(rows: &dyn Rows, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
         let id = &machine.id;
         let (record, access) = (lookup::compliance(rows, id)?, lookup::access(rows, id)?);
         let imported = lookup::inventory(rows, id)?.map(|known| known.description).unwrap_or_default();

@@ -21,7 +21,7 @@ mod settings;
 mod tests;
 mod variants;
 
-pub(crate) use self::rows::Cascading;
+pub(super) use self::rows::added_fields_of;
 pub use self::rows::{AddedRow, Hosted, NEW_TABLES_FROM};
 pub use self::settings::{AddedSettings, Document, WithSettings};
 pub(crate) use self::variants::Undecoded;

@@ -12,8 +12,7 @@ use smallvec::SmallVec;
 use strongroom_values::ids::MachineId;
 
 use super::by_name::ByName;
-use crate::state::cache::Caching;
-use crate::state::{Row, Rows, State, StateError, Table};
+use crate::state::{Row, Rows, RowsExt as _, State, StateError, StateExt as _, Table};
 
 /// The lowest number of a table that [`Table`] does not have.
 pub const NEW_TABLES_FROM: u8 = 128;
@@ -50,19 +49,19 @@ pub trait AddedRow: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
         stored.strip_prefix(&[Self::TABLE]).filter(|_| table == <HostRow as Row>::TABLE as u8)
     }
 
-    /// As [`Rows::row`].
-    fn read<R: Rows>(rows: &R, key: &[u8]) -> Result<Option<Self>, StateError> {
+    /// As [`RowsExt::row`](crate::state::RowsExt::row).
+    fn read(rows: &dyn Rows, key: &[u8]) -> Result<Option<Self>, StateError> {
         Ok(rows.row(&hosted_key(Self::TABLE, key))?.map(|hosted: Hosted<Self>| hosted.row.0))
     }
 
-    /// As [`Rows::shared`].
-    fn shared<R: Rows>(rows: &R, key: &[u8]) -> Result<Option<Arc<Hosted<Self>>>, StateError> {
+    /// As [`RowsExt::shared`](crate::state::RowsExt::shared).
+    fn shared(rows: &dyn Rows, key: &[u8]) -> Result<Option<Arc<Hosted<Self>>>, StateError> {
         rows.shared(&hosted_key(Self::TABLE, key))
     }
 
-    /// As [`Rows::rows`].
-    fn list<R: Rows>(
-        rows: &R,
+    /// As [`RowsExt::rows`](crate::state::RowsExt::rows).
+    fn list(
+        rows: &dyn Rows,
         prefix: &[u8],
         after: Option<&[u8]>,
         limit: usize,
@@ -71,8 +70,8 @@ pub trait AddedRow: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
     }
 
     /// As [`AddedRow::list`], for rows that do not hold their keys.
-    fn list_with_keys<R: Rows>(
-        rows: &R,
+    fn list_with_keys(
+        rows: &dyn Rows,
         prefix: &[u8],
         after: Option<&[u8]>,
         limit: usize,
@@ -82,8 +81,8 @@ pub trait AddedRow: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
         Ok(page.into_iter().map(|hosted| (hosted.key, hosted.row.0)).collect())
     }
 
-    /// As [`State::put`].
-    fn put<S: State>(self, state: &mut S, key: &[u8]) {
+    /// As [`StateExt::put`](crate::state::StateExt::put).
+    fn put(self, state: &mut dyn State, key: &[u8]) {
         debug_assert!(
             Self::TABLE >= NEW_TABLES_FROM || GROWN_TABLES.contains(&Self::TABLE),
             "add table {} to GROWN_TABLES, or these fields outlive their row",
@@ -92,8 +91,8 @@ pub trait AddedRow: Serialize + DeserializeOwned + Clone + Send + Sync + 'static
         state.put(&Hosted::new(key, self));
     }
 
-    /// As [`State::delete`]. Added fields are also deleted with their released row.
-    fn delete<S: State>(state: &mut S, key: &[u8]) {
+    /// As [`StateExt::delete`](crate::state::StateExt::delete). Added fields are also deleted with their released row.
+    fn delete(state: &mut dyn State, key: &[u8]) {
         state.delete::<Hosted<Self>>(&hosted_key(Self::TABLE, key));
     }
 }
@@ -129,7 +128,6 @@ impl<A> Deref for Hosted<A> {
 
 impl<A: AddedRow> Row for Hosted<A> {
     const TABLE: Table = <HostRow as Row>::TABLE;
-    const CACHING: Option<Caching<Self>> = Caching::BY_CLONE;
 
     fn key(&self) -> Vec<u8> {
         hosted_key(A::TABLE, &self.key).into_vec()
@@ -146,36 +144,7 @@ fn hosted_key(table: u8, key: &[u8]) -> SmallVec<u8, 64> {
     whole
 }
 
-/// A state that deletes the added fields of a row with that row. Apply writes only through this.
-pub struct Cascading<'a, S>(pub &'a mut S);
-
-impl<S: Rows> Rows for Cascading<'_, S> {
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        self.0.row(key)
-    }
-
-    fn shared<R: Row + Send + Sync + 'static>(&self, key: &[u8]) -> Result<Option<Arc<R>>, StateError> {
-        self.0.shared(key)
-    }
-
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        self.0.rows(prefix, after, limit)
-    }
-}
-
-impl<S: State> State for Cascading<'_, S> {
-    fn put<R: Row>(&mut self, row: &R) {
-        self.0.put(row);
-    }
-
-    fn put_new<R: Row>(&mut self, row: &R) {
-        self.0.put_new(row);
-    }
-
-    fn delete<R: Row>(&mut self, key: &[u8]) {
-        self.0.delete::<R>(key);
-        if GROWN_TABLES.contains(&(R::TABLE as u8)) {
-            self.0.delete::<HostRow>(&hosted_key(R::TABLE as u8, key));
-        }
-    }
+/// Where the added fields of a row are stored, if rows of that table have any.
+pub(in crate::state) fn added_fields_of(table: Table, key: &[u8]) -> Option<(Table, SmallVec<u8, 64>)> {
+    GROWN_TABLES.contains(&(table as u8)).then(|| (<HostRow as Row>::TABLE, hosted_key(table as u8, key)))
 }

@@ -18,7 +18,7 @@ use crate::compliance::{self, latest, lookup};
 use crate::state::features::{FeatureLevel, ReviewRecord};
 use crate::state::memory::Memory;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows as _, State as _};
+use crate::state::{RowsExt as _, StateExt as _};
 use crate::testing::{TestReplica, command, day, is_hashed_as_text, machine, reveal};
 use crate::tests::pinned::{decode, encode};
 use crate::{audit, policy};

@@ -94,6 +94,7 @@ impl<'de, R: Deserialize<'de>, F: DeserializeOwned> Deserialize<'de> for WithFie
 }
 
 /// A stored [`Grown`] whose added variant is not decoded yet, for a reader that skips most of them.
+#[derive(Clone)]
 pub(crate) enum Undecoded<R, A> {
     /// A released variant, or any variant that was read from JSON.
     Decoded(Grown<R, A>),

@@ -22,7 +22,7 @@ use crate::latest::{AddedAction, AddedEvent, AnyAction};
 use crate::salvage::Change;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
-use crate::state::{Rows as _, Table};
+use crate::state::{RowsExt as _, Table};
 use crate::testing::variants_of;
 
 /// The released tables whose rows have gained fields at level 13, and the numbers of its new tables.

@@ -4,7 +4,6 @@
 //! rule into `legacy`. Never record a released level again.
 
 mod coverage;
-pub mod recorder;
 mod replica;
 
 use serde::de::DeserializeOwned;
@@ -19,13 +18,13 @@ use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 
 /// The commands that a test has applied to one cluster, from its first.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Log {
     test: String,
     steps: Vec<Step>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Step {
     position: LogPosition,
     /// As in the Raft log, so that its encoding is pinned too.
@@ -38,22 +37,26 @@ struct Step {
 #[test]
 #[ignore = "slow"]
 fn level_12_replays_as_0_2_0_applied_it_and_has_every_kind_of_command() {
-    replay(FeatureLevel::VERSION_0_2, &recorder::pinned(FeatureLevel::VERSION_0_2));
+    replay(FeatureLevel::VERSION_0_2);
 }
 
 #[test]
 #[ignore = "slow"]
 fn level_13_replays_as_0_3_0_applied_it_and_has_every_kind_of_command_and_row() {
-    replay(FeatureLevel::VERSION_0_3, &recorder::pinned(FeatureLevel::VERSION_0_3));
+    replay(FeatureLevel::VERSION_0_3);
 }
 
 #[test]
 #[ignore = "slow"]
 fn level_14_replays_as_0_4_0_applied_it_and_has_every_kind_of_command_and_row() {
-    replay(FeatureLevel::VERSION_0_4, &recorder::pinned(FeatureLevel::VERSION_0_4));
+    replay(FeatureLevel::VERSION_0_4);
 }
 
-fn replay(pinned: FeatureLevel, logs: &[Log]) {
+#[allow(clippy::disallowed_methods, reason = "the recordings are too large to compile in")]
+fn replay(pinned: FeatureLevel) {
+    let file =
+        std::fs::read(format!("{}/tests/pinned/level-{pinned}.lz4", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let logs: Vec<Log> = decode(&lz4_flex::block::decompress_size_prepended(&file).unwrap());
     let mut coverage = Coverage::of(pinned);
     for Log { test, steps } in logs {
         let mut replica = ByteReplica::default();

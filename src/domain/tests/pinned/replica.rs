@@ -1,20 +1,21 @@
-//! A state with the bytes that a node stores. Replicas compare those, and `Memory` has JSON instead.
+//! A state that knows which rows each command has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use strongroom_values::digest::Canonical;
 use strongroom_values::ids::LogPosition;
 
-use super::{decode, encode};
+use super::encode;
 use crate::command::{Command, Reply};
-use crate::state::features::ReviewRecord;
-use crate::state::{Row, Rows, State, StateError};
+use crate::state::memory::Memory;
+use crate::state::{Encode, Rows, State, StateError, Table};
 
 #[derive(Default)]
 pub struct ByteReplica {
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    state: Memory,
     /// The earlier values of the rows that the current command has written.
-    before: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    before: BTreeMap<(Table, Vec<u8>), Option<Bytes>>,
     /// The tables that have had an added row.
     pub added_tables: BTreeSet<u8>,
 }
@@ -24,42 +25,47 @@ impl ByteReplica {
     pub fn apply(&mut self, position: LogPosition, command: &Command) -> (Reply, [u8; 4]) {
         let answer = command.apply(self, position).unwrap();
         let mut digest = Canonical::new("effect").bytes(&encode(&answer));
-        for (key, before) in std::mem::take(&mut self.before) {
-            let after = self.rows.get(&key);
-            if after != before.as_ref() {
-                digest = digest.bytes(&key).list(after.as_slice(), |digest, value| digest.bytes(value));
+        for ((table, key), before) in std::mem::take(&mut self.before) {
+            let after = self.state.value(table, &key).unwrap();
+            if after != before {
+                digest = digest.bytes(&[&[table as u8], &key[..]].concat());
+                // The recordings are of values without their version byte.
+                digest = digest.list(after.as_slice(), |digest, value| digest.bytes(&value[1..]));
             }
         }
         (answer.reply, *digest.sha256().first_chunk().unwrap())
     }
+
+    fn note_change(&mut self, table: Table, key: &[u8]) {
+        self.before.entry((table, key.to_vec())).or_insert(self.state.value(table, key).unwrap());
+    }
 }
 
 impl Rows for ByteReplica {
-    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        Ok(self.rows.get(&whole::<R>(key)).map(|value| decode(value)))
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        self.state.value(table, key)
     }
 
-    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        let prefix = whole::<R>(prefix);
-        let rows = self.rows.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
-        let later = rows.filter(|(key, _)| Some(&key[1..]) > after);
-        Ok(later.take(limit).map(|(_, value)| decode(value)).collect())
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        self.state.values(table, prefix, after, limit)
     }
 }
 
 impl State for ByteReplica {
-    fn put<R: Row>(&mut self, row: &R) {
-        let key = whole::<R>(&row.key());
-        self.added_tables.extend(key.get(1).filter(|_| R::TABLE == ReviewRecord::TABLE));
-        self.before.entry(key.clone()).or_insert(self.rows.insert(key, encode(row)));
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool) {
+        self.added_tables.extend(key.first().filter(|_| table == Table::Review));
+        self.note_change(table, key);
+        self.state.write(table, key, row, is_new);
     }
 
-    fn delete<R: Row>(&mut self, key: &[u8]) {
-        let key = whole::<R>(key);
-        self.before.entry(key.clone()).or_insert(self.rows.remove(&key));
+    fn remove(&mut self, table: Table, key: &[u8]) {
+        self.note_change(table, key);
+        self.state.remove(table, key);
     }
-}
-
-fn whole<R: Row>(key: &[u8]) -> Vec<u8> {
-    [&[R::TABLE as u8], key].concat()
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use strongroom_domain::audit::Heads;
 use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_store::directory::DataDir;
 use strongroom_util::mutex::lock;

@@ -7,7 +7,7 @@ use strongroom_domain::audit::earlier_releases::ReleaseProgress;
 use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::keys::sources::IndexProgress;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use tokio::time::sleep;

@@ -15,7 +15,7 @@ use strongroom_domain::command::{Action, Reply, ResealedKey, ReviewedMachine};
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::{FeatureLevel, ReviewRecord};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_values::ids::MachineId;

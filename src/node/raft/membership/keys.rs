@@ -89,7 +89,7 @@ impl Membership {
             let view = consensus.view()?;
             let last = view.position().unwrap_or_default();
             let next = LogPosition { index: last.index + 1, ..last };
-            Ok(Transaction::over(view).apply(&command, next)?.denial.is_some())
+            Ok(command.apply(&mut Transaction::over(view), next)?.denial.is_some())
         })
         .await
     }

@@ -318,7 +318,7 @@ fn sole_voter(id: NodeId, member: Member) -> Result<Vec<u8>, StoreError> {
 /// identity has opened that, clients trust the new cluster whatever has happened to the old one since.
 pub(crate) fn restored_keyring(
     keyring: &Keyring,
-    rows: &impl Rows,
+    rows: &dyn Rows,
     level: FeatureLevel,
 ) -> Result<Keyring, NodeError> {
     if level < FeatureLevel::VERSION_0_3 {

@@ -101,7 +101,7 @@ impl Service {
             }
             let (last, head) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
             let mut state = Transaction::over(view);
-            let answer = state.apply(&command, LogPosition { index: last.index + 1, ..last })?;
+            let answer = command.apply(&mut state, LogPosition { index: last.index + 1, ..last })?;
             // Every change of a person is audited.
             let has_effect =
                 accounts.is_empty() || answer.denial.is_some() || lookup::heads(&state)?.audit != head;

@@ -17,7 +17,7 @@ use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyFacts, ListLapsedResponse, MachineFacts, NameFacts,
     PersonFacts,
@@ -37,8 +37,8 @@ const SHARED_MAX: usize = 8;
 pub(super) const PAGE_MACHINES: usize = 256;
 
 /// `None` if the machine is not known.
-pub(in crate::service) fn machine<R: Rows>(
-    rows: &R,
+pub(in crate::service) fn machine(
+    rows: &dyn Rows,
     id: &MachineId,
     at: Timestamp,
 ) -> Result<Option<MachineFacts>, StateError> {
@@ -103,7 +103,7 @@ pub(in crate::service) fn machine<R: Rows>(
 }
 
 /// The other machines that have the secret of `key`.
-fn other_machines<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<String>, StateError> {
+fn other_machines(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<String>, StateError> {
     let mut machines = BTreeSet::new();
     for id in SecretRecord::read(rows, key.fingerprint)?.keys.into_iter().rev().take(SHARED_MAX) {
         let copy = lookup::key(rows, id)?
@@ -114,8 +114,8 @@ fn other_machines<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<String>, Sta
 }
 
 /// `None` for a machine that is neither retired nor lost.
-pub(in crate::service) fn departure<R: Rows>(
-    rows: &R,
+pub(in crate::service) fn departure(
+    rows: &dyn Rows,
     access: &MachineAccess,
     policy: &Policy,
     at: Timestamp,
@@ -139,7 +139,7 @@ pub(in crate::service) fn departure<R: Rows>(
     }))
 }
 
-fn devices<R: Rows>(rows: &R, access: &MachineAccess) -> Result<Vec<DeviceFacts>, StateError> {
+fn devices(rows: &dyn Rows, access: &MachineAccess) -> Result<Vec<DeviceFacts>, StateError> {
     let mut devices = Vec::new();
     for silent in
         devices_of(rows, &access.machine)?.iter().filter(|device| access.device(device.id()).is_none())
@@ -162,7 +162,7 @@ fn devices<R: Rows>(rows: &R, access: &MachineAccess) -> Result<Vec<DeviceFacts>
     Ok(devices)
 }
 
-pub(super) fn person<R: Rows>(rows: &R, name: &UserName, at: Timestamp) -> Result<PersonFacts, StateError> {
+pub(super) fn person(rows: &dyn Rows, name: &UserName, at: Timestamp) -> Result<PersonFacts, StateError> {
     let (person, names) = (Person::named(rows, name)?, UserNames::in_force(rows, name)?);
     let mut machines = BTreeSet::new();
     for name in names.iter() {
@@ -200,11 +200,7 @@ pub(super) fn person<R: Rows>(rows: &R, name: &UserName, at: Timestamp) -> Resul
 }
 
 /// One page of the users who do not get all current keys of a machine that has named them.
-pub(super) fn lapsed<R: Rows>(
-    rows: &R,
-    after: &str,
-    at: Timestamp,
-) -> Result<ListLapsedResponse, StateError> {
+pub(super) fn lapsed(rows: &dyn Rows, after: &str, at: Timestamp) -> Result<ListLapsedResponse, StateError> {
     let page: Vec<MachineRecord> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
     let (mut assignments, domains) = (Vec::new(), lookup::policy(rows)?.domains);
     for machine in page.iter().filter(|machine| !machine.users.is_empty()) {

@@ -33,8 +33,8 @@ impl Service {
 }
 
 /// The other machines than `id` that are called `name` today. Retired ones count only if `id` is retired too.
-pub(super) fn namesakes<R: Rows>(
-    rows: &R,
+pub(super) fn namesakes(
+    rows: &dyn Rows,
     name: &MachineId,
     id: &MachineId,
 ) -> Result<Vec<MachineId>, StateError> {
@@ -59,12 +59,12 @@ pub(super) fn namesakes<R: Rows>(
     Ok(others)
 }
 
-fn is_retired<R: Rows>(rows: &R, id: &MachineId) -> Result<bool, StateError> {
+fn is_retired(rows: &dyn Rows, id: &MachineId) -> Result<bool, StateError> {
     Ok(access(rows, id)?.is_some_and(|access| access.life.retirement().is_some()))
 }
 
 /// The ID, with what tells the computer from its namesakes.
-fn description<R: Rows>(rows: &R, id: &MachineId) -> Result<String, StateError> {
+fn description(rows: &dyn Rows, id: &MachineId) -> Result<String, StateError> {
     let serial = access(rows, id)?.and_then(|access| access.serial);
     let user = lookup::machine(rows, id)?.and_then(|mut machine| machine.users.pop());
     let facts = [

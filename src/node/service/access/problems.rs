@@ -14,8 +14,8 @@ use crate::key_cause::Step;
 
 /// One problem for each step that an officer should take. `answers` are those of all people of `computer` for its current `keys`, with
 /// the current users first.
-pub(super) fn of<R: Rows>(
-    rows: &R,
+pub(super) fn of(
+    rows: &dyn Rows,
     computer: &Computer,
     keys: &[MachineKeyState],
     answers: &[Answer<'_>],
@@ -61,8 +61,8 @@ pub(super) fn of<R: Rows>(
 }
 
 /// The one among `keys` that somebody must be able to get: the newest key of the system drive. `None` for a retired or lost computer.
-pub(super) fn key_that_needs_a_user<'k, R: Rows>(
-    rows: &R,
+pub(super) fn key_that_needs_a_user<'k>(
+    rows: &dyn Rows,
     computer: &Computer,
     keys: &'k [MachineKeyState],
 ) -> Result<Option<&'k MachineKeyState>, StateError> {

@@ -55,9 +55,9 @@ impl<'a> Assignee<'a> {
     }
 
     /// The answer for each of `keys`. The person gets a key that goes to any of their names.
-    pub fn answers<'k, R: Rows>(
+    pub fn answers<'k>(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         (computer, domains): (&ComputerFacts, &Domains),
         keys: &[&'k MachineKeyState],
     ) -> Result<Vec<Answer<'k>>, StateError> {
@@ -76,8 +76,8 @@ impl<'a> Assignee<'a> {
 }
 
 /// The facts about `people`, and the problems that keep keys from them. `keys` are those of their computer.
-pub(super) fn facts<R: Rows>(
-    rows: &R,
+pub(super) fn facts(
+    rows: &dyn Rows,
     (computer, domains): (&ComputerFacts, &Domains),
     people: &[Assignee<'_>],
     keys: &[MachineKeyState],
@@ -110,8 +110,8 @@ pub(super) fn facts<R: Rows>(
 }
 
 /// Why `user` does or does not get the current key of a machine; `None` if it has no key of a fixed drive.
-pub(in crate::service) fn of_user<R: Rows>(
-    rows: &R,
+pub(in crate::service) fn of_user(
+    rows: &dyn Rows,
     machine: &MachineId,
     user: &UserName,
     at: Timestamp,

@@ -5,7 +5,7 @@ use strongroom_domain::latest::{Cause, ComputerFacts, Problem};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{ListUnassignedRequest, ListUnassignedResponse, UnassignedMachine};
 use strongroom_values::ids::Timestamp;
 
@@ -39,8 +39,8 @@ impl Service {
     }
 }
 
-fn unassigned<R: Rows>(
-    rows: &R,
+fn unassigned(
+    rows: &dyn Rows,
     machine: &MachineRecord,
     at: Timestamp,
 ) -> Result<Option<UnassignedMachine>, StateError> {

@@ -9,7 +9,7 @@ use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::contact::is_contact_due;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::Fingerprint;
@@ -42,7 +42,7 @@ pub(super) struct MachineHoldings {
 }
 
 impl MachineHoldings {
-    pub fn read<R: Rows>(rows: &R, id: &MachineId, sender: &Caller) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, id: &MachineId, sender: &Caller) -> Result<Self, StateError> {
         let machine = lookup::machine(rows, id)?;
         let level = lookup::feature_level(rows)?;
         let (has_assignments, refuses_weaker_proofs) =

@@ -3,7 +3,7 @@
 use strongroom_domain::compliance::{
     EndedExemption, Exemption, ExemptionGrant, ExemptionRequest, ExemptionRuling,
 };
-use strongroom_domain::state::Rows;
+use strongroom_domain::state::{Rows, RowsExt as _};
 use strongroom_protocol::proto;
 use strongroom_values::ids::{Invalid, MachineId, Timestamp};
 
@@ -52,8 +52,8 @@ pub(super) fn list_limit(limit: u32) -> Result<usize, Invalid> {
 
 /// About `limit` exemptions of the machines after `after`, and the machine to continue from if there are
 /// more.
-pub(super) fn list<S: Rows>(
-    rows: &S,
+pub(super) fn list(
+    rows: &dyn Rows,
     mut after: Option<MachineId>,
     filter: StateFilter,
     limit: usize,

@@ -8,7 +8,7 @@ use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_store::view::View;
 use strongroom_values::ids::MachineId;
 

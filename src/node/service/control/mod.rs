@@ -20,7 +20,7 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{
     ApproveInvitationRequest, DecideExemptionRequest, GuardedRequest, LiftBlockRequest, LiftBlockResponse,
     ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest, ShowRequestRequest,
@@ -257,7 +257,7 @@ fn decides(caller: &Caller) -> bool {
     matches!(caller.identity.role, Role::Officer | Role::Node)
 }
 
-fn switch<R: Rows>(rows: &R) -> Result<TwoPersonControl, StateError> {
+fn switch(rows: &dyn Rows) -> Result<TwoPersonControl, StateError> {
     let facts = |Control { is_on, since, by }| TwoPersonControl {
         on: is_on,
         since_ms: Some(since.0),
@@ -266,7 +266,7 @@ fn switch<R: Rows>(rows: &R) -> Result<TwoPersonControl, StateError> {
     Ok(Control::read(rows, ONLY_ROW)?.map(facts).unwrap_or_default())
 }
 
-fn advice<R: Rows>(rows: &R) -> Result<Vec<String>, StateError> {
+fn advice(rows: &dyn Rows) -> Result<Vec<String>, StateError> {
     let mut advice = Vec::new();
     if !approvals::is_on(rows)? {
         advice.push(

@@ -8,7 +8,7 @@ use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::latest::Policy;
 use strongroom_domain::policy::is_second;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{Exemption, GuardedRequest, RequestedMachine, ShowRequestResponse};
 use strongroom_values::ids::{Identity, MachineId, RequestId, Role, Timestamp};
 use strongroom_values::order::Order as _;
@@ -25,8 +25,8 @@ const PAGE_USERS: usize = 5_000;
 const READ_MACHINES: usize = 50;
 
 /// Everything that waits, the oldest first, except requests for many keys.
-pub(super) fn all<R: Rows>(
-    rows: &R,
+pub(super) fn all(
+    rows: &dyn Rows,
     caller: &Caller,
     exemptions: Vec<Exemption>,
 ) -> Result<Vec<GuardedRequest>, NodeError> {
@@ -47,8 +47,8 @@ pub(super) fn all<R: Rows>(
 }
 
 /// The guarded command that has had this `id`, with its next machines.
-pub(super) fn page<R: Rows>(
-    rows: &R,
+pub(super) fn page(
+    rows: &dyn Rows,
     caller: &Caller,
     id: RequestId,
     mut after: Option<MachineId>,
@@ -82,11 +82,11 @@ pub(super) fn page<R: Rows>(
 }
 
 /// The reply that the command with the id `request` has got, if there was one.
-pub(super) fn reply_to<R: Rows>(rows: &R, request: RequestId) -> Result<Option<Reply>, StateError> {
+pub(super) fn reply_to(rows: &dyn Rows, request: RequestId) -> Result<Option<Reply>, StateError> {
     Ok(rows.row::<RequestRow>(&request.row_key())?.map(|known| known.reply))
 }
 
-fn of_deed<R: Rows>(rows: &R, caller: &Caller, request: &Request) -> Result<GuardedRequest, StateError> {
+fn of_deed(rows: &dyn Rows, caller: &Caller, request: &Request) -> Result<GuardedRequest, StateError> {
     let obstacle = match request.check_second(rows, &caller.identity, &caller.source)? {
         _ if request.granted_by.is_some() => "the request is already approved".to_owned(),
         Err(refusal) => refusal.message(),
@@ -106,7 +106,7 @@ fn of_deed<R: Rows>(rows: &R, caller: &Caller, request: &Request) -> Result<Guar
     })
 }
 
-fn details<R: Rows>(rows: &R, request: &Request) -> Result<Vec<String>, StateError> {
+fn details(rows: &dyn Rows, request: &Request) -> Result<Vec<String>, StateError> {
     Ok(match &request.deed {
         RequestedAction::SetPolicy { policy, .. } => {
             difference::between(&Policy::in_force(rows)?.to_json(), &Policy::stored(policy)?.to_json())
@@ -133,8 +133,8 @@ fn details<R: Rows>(rows: &R, request: &Request) -> Result<Vec<String>, StateErr
     })
 }
 
-fn of_invitation<R: Rows>(
-    rows: &R,
+fn of_invitation(
+    rows: &dyn Rows,
     caller: &Caller,
     invitation: &InvitationRecord,
 ) -> Result<GuardedRequest, StateError> {
@@ -170,7 +170,7 @@ fn of_invitation<R: Rows>(
     })
 }
 
-fn of_exemption<R: Rows>(rows: &R, caller: &Caller, asked: Exemption) -> Result<GuardedRequest, NodeError> {
+fn of_exemption(rows: &dyn Rows, caller: &Caller, asked: Exemption) -> Result<GuardedRequest, NodeError> {
     let end =
         asked.until_ms.map_or_else(|| "permanently".to_owned(), |end| format!("until {}", Timestamp(end)));
     Ok(GuardedRequest {
@@ -186,7 +186,7 @@ fn of_exemption<R: Rows>(rows: &R, caller: &Caller, asked: Exemption) -> Result<
 }
 
 /// Why the caller is no second person for `first`; empty if they are.
-fn obstacle<R: Rows>(rows: &R, caller: &Caller, first: &Identity) -> Result<String, StateError> {
+fn obstacle(rows: &dyn Rows, caller: &Caller, first: &Identity) -> Result<String, StateError> {
     if !is_second(&caller.identity, &first.person()) {
         return Ok("you cannot approve your own request. Ask another approver".to_owned());
     }

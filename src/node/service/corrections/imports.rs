@@ -6,7 +6,7 @@ use strongroom_domain::command::Action;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::latest::{AddedAction, RowDetails, SourceLink, StatedUsers};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;

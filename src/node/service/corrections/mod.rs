@@ -14,7 +14,7 @@ use strongroom_domain::keys::prefix::KeyIdPrefix;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup::{self, Query};
-use strongroom_domain::state::{Row as _, Rows, StateError};
+use strongroom_domain::state::{Row as _, Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ImportFacts, ListDeparturesRequest,
     ListDeparturesResponse, ListImportsRequest, ListImportsResponse, MachineFacts, UndoImportRequest,
@@ -57,7 +57,7 @@ impl Service {
         };
         let command = caller
             .command(wire::request_id(&request_id)?, Action::Filing(Filing::Correct(correction), Vec::new()));
-        let read = move |state: &_, _| Ok(facts::machine(state, &machine, now())?.unwrap_or_default());
+        let read = move |state: &dyn Rows, _| Ok(facts::machine(state, &machine, now())?.unwrap_or_default());
         self.run_or_rehearse(command, dry_run, read).await
     }
 
@@ -186,7 +186,7 @@ fn read_day(text: &str) -> Result<Option<Timestamp>, Invalid> {
     (!text.is_empty()).then(|| time().map_err(wrong)).transpose()
 }
 
-pub(super) fn newest_imports<R: Rows>(rows: &R) -> Result<Vec<ImportLog>, StateError> {
+pub(super) fn newest_imports(rows: &dyn Rows) -> Result<Vec<ImportLog>, StateError> {
     let (mut newest, mut after): (Vec<ImportLog>, _) = (Vec::new(), None);
     loop {
         let page: Vec<ImportLog> = rows.rows(&[], after.as_deref(), PAGE_ROWS)?;

@@ -13,7 +13,7 @@ use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::ComplianceRecord;
 use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
 use strongroom_domain::state::growth::AddedRow as _;
-use strongroom_domain::state::{Row, Rows, StateError};
+use strongroom_domain::state::{Row, Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
 use strongroom_values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 
@@ -164,8 +164,8 @@ fn filing(correction: Correction) -> Action {
 }
 
 /// The ids of the rows after `after` that one step takes, and the id after which the next step begins.
-fn page<R: Rows, T: Row, Id: Clone>(
-    rows: &R,
+fn page<T: Row, Id: Clone>(
+    rows: &dyn Rows,
     after: &[u8],
     is_wanted: impl Fn(&T) -> Result<bool, StateError>,
     id: impl Fn(&T) -> Id,
@@ -181,8 +181,8 @@ fn page<R: Rows, T: Row, Id: Clone>(
 }
 
 /// What the records of `by` after the record `audited` say that an undo has changed, and which of its `machines` are in doubt.
-fn undone<R: Rows>(
-    rows: &R,
+fn undone(
+    rows: &dyn Rows,
     audited: u64,
     by: &Identity,
     machines: &[MachineId],

@@ -7,7 +7,7 @@ use strongroom_domain::latest::Computer;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
 use strongroom_values::deposit::ImportedDeposit;
 use strongroom_values::ids::{KeyId, MachineId};
@@ -48,8 +48,8 @@ fn missing(remark: String) -> VerifiedKey {
     VerifiedKey { is_there: false, remark }
 }
 
-fn verify_one<R: Rows>(
-    rows: &R,
+fn verify_one(
+    rows: &dyn Rows,
     keyring: &Keyring,
     imported: &ImportedDeposit,
 ) -> Result<VerifiedKey, StateError> {
@@ -114,11 +114,7 @@ fn verify_one<R: Rows>(
     })
 }
 
-fn why_absent<R: Rows>(
-    rows: &R,
-    id: Option<KeyId>,
-    secret: &SecretRecord,
-) -> Result<&'static str, StateError> {
+fn why_absent(rows: &dyn Rows, id: Option<KeyId>, secret: &SecretRecord) -> Result<&'static str, StateError> {
     Ok(match id.map(|id| lookup::key(rows, id)).transpose()?.flatten() {
         Some(_) => "a different key is stored under this key ID",
         None if secret.is_purged() && id.is_some_and(|id| secret.former_ids.contains(&id)) => {

@@ -19,7 +19,7 @@ use strongroom_domain::compliance::Exemption;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::census::LineOrder;
 use strongroom_domain::reports::{MachineFilter, lookup};
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_protocol::proto::{CheckpointsRequest, EvidenceRequest, EvidenceResponse};
 use strongroom_protocol::signed::evidence::EvidenceFile;
 use strongroom_store::view::View;

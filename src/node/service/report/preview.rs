@@ -13,7 +13,7 @@ use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::{PatternSet, PatternTargets, is_of_people};
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{MachineQuery, lookup};
-use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::RowsExt as _;
 use strongroom_store::view::View;
 use strongroom_values::ids::MachineId;
 use strongroom_values::requirements::MayChange;

@@ -6,8 +6,7 @@ use strongroom_domain::latest::{self, Answer, AuditFields, Credential, Denial, L
 use strongroom_domain::salvage::{
     Change, Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange,
 };
-use strongroom_domain::state::growth::{AddedRow as _, Grown};
-use strongroom_domain::state::{self, State, StateError};
+use strongroom_domain::state::growth::{AddedRow, Grown, Hosted};
 use strongroom_values::ids::{DeviceId, Role};
 
 use super::*;
@@ -55,7 +54,7 @@ fn the_facts_about_devices_keep_their_bytes() {
     let devices = vec![Stated { fact: device, imports: vec![RequestId(Uuid::max())], waits_since: at }];
     let mut written = Written(Vec::new());
     strongroom_domain::access::records::key_past::KeyPast { devices, ..Default::default() }
-        .put(&mut written, &[1]);
+        .put_into(&mut written, &[1]);
     check("facts about devices", &(action, written.0));
 }
 
@@ -72,7 +71,7 @@ fn the_sources_and_the_counts_of_imports_keep_their_bytes() {
         Grown::Added(latest::AddedAction::JoinSources { links, facts: Vec::new(), sealings: Vec::new() });
     let mut written = Written(Vec::new());
     strongroom_domain::apply::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
-        .put(&mut written, &[1]);
+        .put_into(&mut written, &[1]);
     check("sources and counts", &(action, written.0));
 }
 
@@ -81,9 +80,9 @@ fn denials_and_added_rows_keep_their_bytes() {
     let denial = Some(Denial::WrongUser(Role::Helpdesk));
     check("reply with denial", &Answer { reply: Reply::Refused(Refusal::Denied("no".to_owned())), denial });
     let mut written = Written(Vec::new());
-    AuditFields { denial }.put(&mut written, &[1]);
-    RequestFields { denial, ..RequestFields::default() }.put(&mut written, &[2]);
-    LevelFields { proofs_since: Timestamp(3) }.put(&mut written, &[]);
+    AuditFields { denial }.put_into(&mut written, &[1]);
+    RequestFields { denial, ..RequestFields::default() }.put_into(&mut written, &[2]);
+    LevelFields { proofs_since: Timestamp(3) }.put_into(&mut written, &[]);
     check("added rows", &written.0);
 }
 
@@ -122,14 +121,14 @@ fn two_person_control_keeps_its_bytes() {
         users: UserChange { added: [name()].into(), ended: [name()].into(), ..UserChange::default() },
     };
     let mut written = Written(Vec::new());
-    Control { is_on: true, since: at, by: by.clone() }.put(&mut written, &[]);
-    UserChanges { slots: Slots(vec![(1, 2)]) }.put(&mut written, &[1]);
-    listed.clone().put(&mut written, &[2]);
+    Control { is_on: true, since: at, by: by.clone() }.put_into(&mut written, &[]);
+    UserChanges { slots: Slots(vec![(1, 2)]) }.put_into(&mut written, &[1]);
+    listed.clone().put_into(&mut written, &[2]);
     KeyPast { machines: vec![machine()], patterns: vec![text()], was_lost: true, ..KeyPast::default() }
-        .put(&mut written, &[3]);
-    FormerLinks { patterns: vec![text()] }.put(&mut written, &[4]);
-    Overruled { denial: Denial::Waits { request: id, until: at } }.put(&mut written, &[5]);
-    RequestFields { denial: Some(Denial::QueueFull), is_for_other_user: true }.put(&mut written, &[6]);
+        .put_into(&mut written, &[3]);
+    FormerLinks { patterns: vec![text()] }.put_into(&mut written, &[4]);
+    Overruled { denial: Denial::Waits { request: id, until: at } }.put_into(&mut written, &[5]);
+    RequestFields { denial: Some(Denial::QueueFull), is_for_other_user: true }.put_into(&mut written, &[6]);
     let (asked_by, granted_by) = (by.clone(), Some(by.clone()));
     Request {
         id,
@@ -142,14 +141,14 @@ fn two_person_control_keeps_its_bytes() {
         granted_by,
         asked_index: None,
     }
-    .put(&mut written, &[7]);
+    .put_into(&mut written, &[7]);
     check("rows of the control", &written.0);
     let former = FormerUser { pattern: text(), end: (at, EndCause::Removed) };
     check("deeds", &Grown::<Action, _>::Added((deeds, former, Change::ControlSwitchedOn)));
     let (past, mut written) = (KeyPast { was_lost: true, ..KeyPast::default() }, Written(Vec::new()));
-    strongroom_domain::salvage::AwaitedPast { past: past.clone() }.put(&mut written, &[8]);
+    strongroom_domain::salvage::AwaitedPast { past: past.clone() }.put_into(&mut written, &[8]);
     Listed { machine: machine(), users: UserChange { other: [text()].into(), ..UserChange::default() } }
-        .put(&mut written, &[9]);
+        .put_into(&mut written, &[9]);
     let fingerprint = strongroom_values::sealed::Fingerprint([1; 32]);
     let guarded = Change::KeyGuarded { key_id: KeyId(id.0), fingerprint, past };
     check("the need of a lost key", &(written.0, Grown::<Action, _>::Added(guarded)));
@@ -188,7 +187,7 @@ fn requests_for_many_keys_keep_their_bytes() {
     let asked = AskMany { reason: "a".to_owned(), selection: id, machines: vec![machine()] };
     let mut written = Written(Vec::new());
     Wave { shown: Slots(vec![(1, 2)]), last_at: Some(at), grants: vec![(id, by.clone())] }
-        .put(&mut written, &[]);
+        .put_into(&mut written, &[]);
     Request {
         id,
         deed: asked.deed(),
@@ -200,7 +199,7 @@ fn requests_for_many_keys_keep_their_bytes() {
         granted_by: None,
         asked_index: Some(4),
     }
-    .put(&mut written, &[1]);
+    .put_into(&mut written, &[1]);
     let page = RevealMany { request: id, keys: vec![KeyId(id.0)] };
     let actions = [AddedAction::AskMany(asked), AddedAction::RevealMany(page)];
     check("many keys", &(actions.map(latest::AnyAction::Added), written.0));
@@ -213,12 +212,13 @@ fn lost_changes_keep_their_bytes() {
     let action: latest::AnyAction =
         Grown::Added(latest::AddedAction::SalvageChanges { changes, is_handed_over: true });
     let mut written = Written(Vec::new());
-    Decision { at: Timestamp(3) }.put(&mut written, &[1]);
-    HandedOver { cluster: ClusterId(Uuid::from_u128(7)), used: HANDED_OVER_MAX }.put(&mut written, &[]);
-    LastEnding { index: 4 }.put(&mut written, &[]);
+    Decision { at: Timestamp(3) }.put_into(&mut written, &[1]);
+    HandedOver { cluster: ClusterId(Uuid::from_u128(7)), used: HANDED_OVER_MAX }.put_into(&mut written, &[]);
+    LastEnding { index: 4 }.put_into(&mut written, &[]);
     check("lost changes", &(action, written.0));
     let mut written = Written(Vec::new());
-    LastErasure { position: LogPosition { term: 2, index: 4 }, due: Timestamp(3) }.put(&mut written, &[]);
+    LastErasure { position: LogPosition { term: 2, index: 4 }, due: Timestamp(3) }
+        .put_into(&mut written, &[]);
     check("last erasure", &written.0);
 }
 
@@ -261,7 +261,7 @@ fn the_reports_and_recoveries_of_agents_keep_their_bytes() {
         doubt: Some(latest::Doubt { device: DeviceId(Uuid::from_u128(7)), since: at, until: Some(at) }),
         other_reports: vec![latest::OtherReport { device: DeviceId(Uuid::from_u128(7)), report, at }],
     }
-    .put(&mut written, &[1]);
+    .put_into(&mut written, &[1]);
     let change: latest::Event =
         Grown::Added(latest::AddedEvent::DriveChanged { machine: machine(), changed_at: at });
     check("agents", &(action, event, change, written.0));
@@ -323,7 +323,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         renames: Default::default(),
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
-    .put(&mut written, &[1]);
+    .put_into(&mut written, &[1]);
     check("usage", &written.0);
 
     let earlier = DeviceRecord {
@@ -334,7 +334,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         is_revoked: true,
     };
     let mut written = Written(Vec::new());
-    latest::Namesakes { earlier: vec![earlier], vouched: vec![device] }.put(&mut written, &[1]);
+    latest::Namesakes { earlier: vec![earlier], vouched: vec![device] }.put_into(&mut written, &[1]);
     check("namesakes", &written.0);
 }
 
@@ -365,9 +365,9 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
         other_names: Vec::new(),
     });
     let mut written = Written(Vec::new());
-    mark.put(&mut written, &[1]);
-    FormerHolder { until: Timestamp(3) }.put(&mut written, &[2]);
-    DirectoryRun { at: Timestamp(4) }.put(&mut written, &[]);
+    mark.put_into(&mut written, &[1]);
+    FormerHolder { until: Timestamp(3) }.put_into(&mut written, &[2]);
+    DirectoryRun { at: Timestamp(4) }.put_into(&mut written, &[]);
     check("accounts of a directory", &(action, event, lost, written.0));
 }
 
@@ -396,23 +396,12 @@ fn a_revoking_list_keeps_its_bytes() {
 /// The table, key and value of each row that was put.
 struct Written(Vec<(u8, Vec<u8>, Vec<u8>)>);
 
-impl state::Rows for Written {
-    fn row<R: Row>(&self, _: &[u8]) -> Result<Option<R>, StateError> {
-        unreachable!()
-    }
-
-    fn rows<R: Row>(&self, _: &[u8], _: Option<&[u8]>, _: usize) -> Result<Vec<R>, StateError> {
-        unreachable!()
+trait PutInto: AddedRow {
+    fn put_into(self, written: &mut Written, key: &[u8]) {
+        let row = Hosted::new(key, self);
+        assert_eq!(encode(&decode::<Hosted<Self>>(&encode(&row)).unwrap()), encode(&row));
+        written.0.push((Hosted::<Self>::TABLE as u8, row.key(), encode(&row)));
     }
 }
 
-impl State for Written {
-    fn put<R: Row>(&mut self, row: &R) {
-        assert_eq!(encode(&decode::<R>(&encode(row)).unwrap()), encode(row));
-        self.0.push((R::TABLE as u8, row.key(), encode(row)));
-    }
-
-    fn delete<R: Row>(&mut self, _: &[u8]) {
-        unreachable!()
-    }
-}
+impl<A: AddedRow> PutInto for A {}

@@ -19,6 +19,8 @@ mod revocation;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use strongroom_domain::access::approvals::reveal::{Approval, DecideApproval, UsedApproval};
 use strongroom_domain::access::credentials::enrolment::{
     DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope,

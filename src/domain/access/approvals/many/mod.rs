@@ -35,7 +35,7 @@ use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::KeySources;
 use crate::policy::document::Policy;
 use crate::policy::reason::check_reason;
-use crate::state::{Rows, StateError, features};
+use crate::state::{Rows, RowsExt as _, StateError, features};
 use crate::{access, keys, policy};
 
 /// Most computers that one command adds to a list.
@@ -141,7 +141,7 @@ impl Omission {
 
 impl Page {
     /// Leaves out the keys that boot media cannot use. They are then neither revealed nor rotated.
-    pub fn fit_to_boot_media<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+    pub fn fit_to_boot_media(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         for id in std::mem::take(&mut self.keys) {
             let key: KeyRecord = rows.required(&id.row_key())?;
             if is_for_boot_media(key.kind, id) {
@@ -156,7 +156,7 @@ impl Page {
 
 /// Whether boot media can use a key. They look up a BitLocker password by the ID on the disk, so a derived id is
 /// useless.
-pub fn is_for_boot_media(kind: SecretKind, id: KeyId) -> bool {
+fn is_for_boot_media(kind: SecretKind, id: KeyId) -> bool {
     kind == SecretKind::BitlockerPassword && !id.is_derived()
 }
 
@@ -167,9 +167,9 @@ impl AskMany {
     }
 
     /// Checks that `by` may ask for this.
-    pub(crate) fn check<R: Rows>(
+    pub(crate) fn check(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         policy: &Policy,
         (by, source): (&Identity, &Source),
     ) -> Result<Result<(), Refusal>, StateError> {
@@ -218,7 +218,7 @@ pub(crate) fn lifetime_ms(policy: &Policy) -> u64 {
 
 impl ManyRequest {
     /// The open requests for bulk reveals in the replicated state, the oldest first.
-    pub fn stored<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<Self>, StateError> {
+    pub fn stored(rows: &dyn Rows, at: Timestamp) -> Result<Vec<Self>, StateError> {
         let many = Request::queue(rows, at)?.into_iter().filter(|request| request.deed.is_many());
         Ok(many.map(|request| Self { request, held: None }).collect())
     }
@@ -244,9 +244,9 @@ impl ManyRequest {
     }
 
     /// Checks that `by`, with the credential in `source`, may grant the request.
-    pub fn check_second<R: Rows>(
+    pub fn check_second(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         by: &Identity,
         source: &Source,
     ) -> Result<Result<(), Refusal>, StateError> {
@@ -260,7 +260,7 @@ impl ManyRequest {
     }
 
     /// Whether all listed computers are among `members`.
-    pub fn is_within<R: Rows>(&self, rows: &R, members: &Members) -> Result<bool, StateError> {
+    pub fn is_within(&self, rows: &dyn Rows, members: &Members) -> Result<bool, StateError> {
         let mut after = None;
         while members.is_limited()
             && let mut machines = self.machines(rows, after.as_ref(), PAGE_KEYS_MAX)?
@@ -277,7 +277,7 @@ impl ManyRequest {
     }
 
     /// Whether `machine` is on the list.
-    pub fn lists<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+    pub fn lists(&self, rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
         match &self.held {
             Some(list) => Ok(list.contains(machine)),
             None => Ok(self.request.entry_of(rows, machine)?.is_some()),
@@ -285,9 +285,9 @@ impl ManyRequest {
     }
 
     /// Up to `limit` of the listed computers, starting after `after`.
-    pub fn machines<R: Rows>(
+    pub fn machines(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         after: Option<&MachineId>,
         limit: usize,
     ) -> Result<Vec<MachineId>, StateError> {
@@ -305,9 +305,9 @@ impl ManyRequest {
 
     /// The page that starts after the computer `after`, for a help desk that may access `members`. The keys of one
     /// computer are never split across pages.
-    pub fn page<R: Rows>(
+    pub fn page(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         members: &Members,
         after: Option<&MachineId>,
         at: Timestamp,
@@ -336,9 +336,9 @@ impl ManyRequest {
     }
 
     /// The keys with these `ids`; `None` unless the grant covers all of them.
-    pub(crate) fn covered<R: Rows>(
+    pub(crate) fn covered(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         (policy, members): (&Policy, &Members),
         ids: &[KeyId],
         at: Timestamp,
@@ -357,7 +357,7 @@ impl ManyRequest {
     }
 
     /// Whether the request is older than `key`, that is, the key was escrowed or has moved since the request was made.
-    pub fn is_older_than<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    pub fn is_older_than(&self, rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
         Ok(key.escrowed_at > self.request.asked_at
             || KeySources::read(rows, key.id)?.refiled_at > self.request.asked_index.unwrap_or(0))
     }
@@ -377,7 +377,7 @@ struct GrantCheck<'a> {
 
 impl GrantCheck<'_> {
     /// The lines for `machine`: at least one, and fewer than fit on a page.
-    fn lines_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<Vec<Line>, StateError> {
+    fn lines_of(&self, rows: &dyn Rows, machine: &MachineId) -> Result<Vec<Line>, StateError> {
         if !self.members.has(rows, machine)? {
             return Ok(vec![Err((None, Omission::Scope))]);
         }
@@ -400,7 +400,7 @@ impl GrantCheck<'_> {
         Ok(lines)
     }
 
-    fn omission<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<Option<Omission>, StateError> {
+    fn omission(&self, rows: &dyn Rows, key: &KeyRecord) -> Result<Option<Omission>, StateError> {
         if !self.members.may_decide(rows, key.id)? {
             return Ok(Some(Omission::Scope));
         }
@@ -424,7 +424,7 @@ impl GrantCheck<'_> {
     /// Whether `key` has moved here from a computer or a name that is not on the list. One person could otherwise move
     /// the keys of many computers to a few, or rename a computer, and request those. Always false if two-person control
     /// is off, because a single person then needs no such trick.
-    fn is_from_elsewhere<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    fn is_from_elsewhere(&self, rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
         for former in KeyPast::of(rows, key.id)?.machines {
             if !self.many.lists(rows, &former)? {
                 return super::is_on(rows);
@@ -436,7 +436,7 @@ impl GrantCheck<'_> {
 
 /// Whether `key` may open a built-in drive now. A pending key counts, because a device confirms a key only after it has
 /// put it on the drive.
-fn is_current<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+fn is_current(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(key.kind.opens_volume()
         && matches!(key.state, KeyState::Active | KeyState::Disclosed | KeyState::Pending)
         && !key.volume.as_str().starts_with(VolumeId::REMOVABLE_PREFIX)

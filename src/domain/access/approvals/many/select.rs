@@ -8,7 +8,7 @@ use crate::access::names::find_by_name;
 use crate::machines::{self, MachineRecord};
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets, is_of_people};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Computers that one step of a search reads. Writes to the database wait during a step.
 const STEP_MACHINES: usize = 2_000;
@@ -44,9 +44,9 @@ impl Filter {
     }
 
     /// The matches in the next batch of computers after `after`, and where to continue if there may be more.
-    pub fn step<R: Rows>(
+    pub fn step(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         after: Option<&MachineId>,
     ) -> Result<(Vec<MachineId>, Option<MachineId>), StateError> {
         let after = after.map(MachineId::row_key);
@@ -69,7 +69,7 @@ impl Filter {
 }
 
 /// The computer among `members` that `name` refers to; `None` if there is none, or several.
-pub fn named<R: Rows>(rows: &R, members: &Members, name: &str) -> Result<Option<MachineId>, StateError> {
+pub fn named(rows: &dyn Rows, members: &Members, name: &str) -> Result<Option<MachineId>, StateError> {
     let Ok(name) = MachineId::called(name) else { return Ok(None) };
     let scoped = members.over(rows);
     if machines::lookup::machine(&scoped, &name)?.is_some() {

@@ -17,7 +17,7 @@ use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, UNRECORDED};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::legacy;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// What a [`SourceLink`] changes.
 pub(crate) enum LinkChange {
@@ -40,9 +40,9 @@ pub(crate) enum LinkChange {
 
 impl SourceLink {
     /// What this row changes as a part of `import`; `None` if it changes nothing.
-    pub(crate) fn change<R: Rows>(
+    pub(crate) fn change(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         import: Option<RequestId>,
     ) -> Result<Option<LinkChange>, StateError> {
         let id = self.label.place(rows)?.id();
@@ -109,9 +109,9 @@ impl SourceLink {
     }
 
     /// [`LinkChange::Agrees`], if the agreement must be recorded for a later undo.
-    fn agreement<R: Rows>(
+    fn agreement(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         import: Option<RequestId>,
         key: KeyRecord,
     ) -> Result<Option<LinkChange>, StateError> {
@@ -124,7 +124,7 @@ impl SourceLink {
 
     /// The keys of `machine` that the row may mean. If the row has no key ID, these are all keys whose ID was derived
     /// from their secret.
-    fn keys_on<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<Vec<KeyRecord>, StateError> {
+    fn keys_on(&self, rows: &dyn Rows, machine: &MachineId) -> Result<Vec<KeyRecord>, StateError> {
         let mut keys = match self.key {
             Some(_) => Vec::from_iter(self.stored_key(rows)?),
             None => first_keys_of(rows, machine, KEYS_PER_MACHINE_MAX)?,
@@ -135,9 +135,9 @@ impl SourceLink {
 
     /// The copies of the row's key that earlier imports have stored under `machine`. `has_id` says whether that
     /// computer has the row's source ID.
-    fn keys_of_namesake<R: Rows>(
+    fn keys_of_namesake(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         machine: &MachineId,
         has_id: bool,
     ) -> Result<Vec<KeyRecord>, StateError> {
@@ -161,14 +161,14 @@ impl SourceLink {
     }
 
     /// Whether `machine` has other Entra devices, and all are older than the row's device. Always false below level 14.
-    fn is_newest_device_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+    fn is_newest_device_of(&self, rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
         let Some(device) = self.source.guid() else { return Ok(false) };
         Ok(!legacy::OLD_DEVICES_STOP_RENAMES.holds(rows)?
             && Candidate::read(rows, machine.clone())?.listings().is_newest(device))
     }
 
     /// The change for a row that has both the source ID and the computer.
-    fn change_of_machine<R: Rows>(&self, rows: &R) -> Result<Option<LinkChange>, StateError> {
+    fn change_of_machine(&self, rows: &dyn Rows) -> Result<Option<LinkChange>, StateError> {
         let (holder, placed) = (self.holder_of_id(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
         // The usual case in a repeated import. None of the changes below concerns a computer that has the GUID already.

@@ -14,7 +14,7 @@ use crate::keys::KeyRecord;
 use crate::keys::sources::ImportLog;
 use crate::machines::MachineRecord;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most facts of one row: one about its key or its owner, one about its computer, and one about another computer that
 /// has its name.
@@ -22,7 +22,7 @@ pub(crate) const FACTS_PER_ROW_MAX: usize = 3;
 
 impl DeviceFact {
     /// Whether the fact's computer or key exists, and the stored facts would change if `import` stated this one.
-    pub(crate) fn is_news<R: Rows>(&self, rows: &R, import: RequestId) -> Result<bool, StateError> {
+    pub(crate) fn is_news(&self, rows: &dyn Rows, import: RequestId) -> Result<bool, StateError> {
         Ok(match self {
             Self::Listed(machine, listing) => {
                 let Some(machine) = rows.shared::<MachineRecord>(&machine.row_key())? else {
@@ -43,9 +43,9 @@ impl DeviceFact {
 impl Stated<Listing> {
     /// Whether this listing names Entra's owner of the device in `row`, and comes from an import that ran after that
     /// device was enrolled. The row is part of the import `current`, and its own listing does not count.
-    pub(crate) fn names_owner_of<R: Rows>(
+    pub(crate) fn names_owner_of(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         row: &Listing,
         current: RequestId,
     ) -> Result<bool, StateError> {
@@ -65,9 +65,9 @@ impl Stated<Listing> {
 
 impl SourceLink {
     /// The facts in the row that must be committed. `target` is the computer whose users the row names.
-    pub(super) fn new_facts<R: Rows>(
+    pub(super) fn new_facts(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         import: RequestId,
         target: Option<&MachineId>,
         row: &RowDetails,
@@ -99,9 +99,9 @@ impl SourceLink {
 
     /// Whether it must be recorded that `import` has matched a row to `machine` by the source ID alone. If the imports
     /// that gave the computer this ID are undone later, such a use puts the record in doubt.
-    pub(super) fn is_new_use<R: Rows>(
+    pub(super) fn is_new_use(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         import: RequestId,
         machine: &MachineId,
     ) -> Result<bool, StateError> {

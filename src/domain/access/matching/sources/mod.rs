@@ -31,7 +31,7 @@
 
 mod change;
 pub(crate) mod facts;
-pub(crate) mod plan;
+pub mod plan;
 
 use std::collections::BTreeMap;
 
@@ -100,7 +100,7 @@ impl SourceLink {
     }
 
     /// The computers that have this row's Fleet or Jamf number; none if its source ID is a GUID.
-    fn holders_of_number<R: Rows>(&self, rows: &R) -> Result<Vec<MachineId>, StateError> {
+    fn holders_of_number(&self, rows: &dyn Rows) -> Result<Vec<MachineId>, StateError> {
         if self.source.is_source_number() {
             machines_of_host(rows, self.source.as_str())
         } else {
@@ -123,42 +123,42 @@ impl SourceLink {
         self.label.serial.is_none() && self.source.has_host_of(&self.label.machine)
     }
 
-    fn stored_key<R: Rows>(&self, rows: &R) -> Result<Option<KeyRecord>, StateError> {
+    fn stored_key(&self, rows: &dyn Rows) -> Result<Option<KeyRecord>, StateError> {
         Ok(self.key.map(|id| keys::lookup::key(rows, id)).transpose()?.flatten())
     }
 
     /// The known computer that the source ID means now. This may be a record stored under the ID itself.
-    fn holder_of_id<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
+    fn holder_of_id(&self, rows: &dyn Rows) -> Result<Option<MachineId>, StateError> {
         let holder = resolve(rows, &self.source, "")?;
         Ok((!matches!(holder, NamedMachine::New(_))).then(|| holder.id()))
     }
 }
 
 /// Whether `key` is withheld and no device has sent it, as after a salvage.
-fn is_withheld<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+fn is_withheld(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(lookup::access(rows, &key.machine)?.is_some_and(|access| access.is_withheld_without_sender(key.id)))
 }
 
 /// Whether no device has enrolled or called as `machine`.
-pub(crate) fn has_no_device<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+pub(crate) fn has_no_device(rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
     Ok(machines::lookup::last_contact(rows, machine)?.is_none() && devices_of(rows, machine)?.is_empty())
 }
 
 /// The source IDs of `machine` with the imports that support each: its [`Usage::source_imports`].
-pub(crate) fn stated_ids_of<R: Rows>(
-    rows: &R,
+pub(crate) fn stated_ids_of(
+    rows: &dyn Rows,
     machine: &MachineId,
 ) -> Result<BTreeMap<MachineId, Vec<RequestId>>, StateError> {
     Ok(Usage::shared(rows, &machine.row_key())?.map(|usage| usage.source_imports.clone()).unwrap_or_default())
 }
 
 /// [`Usage::renames`] of `machine`.
-pub(crate) fn renames_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Renames, StateError> {
+pub(crate) fn renames_of(rows: &dyn Rows, machine: &MachineId) -> Result<Renames, StateError> {
     Ok(Usage::shared(rows, &machine.row_key())?.map(|usage| usage.renames.clone()).unwrap_or_default())
 }
 
 /// The source IDs among the former ids of `machine`, the oldest first.
-pub(crate) fn source_ids_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<MachineId>, StateError> {
+pub(crate) fn source_ids_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<MachineId>, StateError> {
     let access = lookup::shared_access(rows, machine)?;
     Ok(access.iter().flat_map(|access| &access.former_ids).filter(|id| id.is_source_id()).cloned().collect())
 }

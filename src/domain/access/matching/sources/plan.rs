@@ -56,12 +56,7 @@ impl SourceLink {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn plan<R: Rows>(
-        &self,
-        rows: &R,
-        import: RequestId,
-        row: &RowDetails,
-    ) -> Result<LinkPlan, StateError> {
+    pub fn plan(&self, rows: &dyn Rows, import: RequestId, row: &RowDetails) -> Result<LinkPlan, StateError> {
         let placed = self.label.place(rows)?;
         let is_name_known = !matches!(placed, NamedMachine::New(_));
         // The computer with the row's name, and the one with its source ID.
@@ -194,7 +189,7 @@ impl SourceLink {
     }
 
     /// The computer under which the row's key is stored; `None` if only undone imports have put the key there.
-    fn computer_of_key<R: Rows>(&self, rows: &R, row: &RowDetails) -> Result<Option<MachineId>, StateError> {
+    fn computer_of_key(&self, rows: &dyn Rows, row: &RowDetails) -> Result<Option<MachineId>, StateError> {
         let Some(key) = self.stored_key(rows)?.filter(|key| !key.machine.is_stand_in()) else {
             return Ok(None);
         };
@@ -211,7 +206,7 @@ impl SourceLink {
 }
 
 impl Candidate {
-    pub fn read<R: Rows>(rows: &R, id: MachineId) -> Result<Self, StateError> {
+    pub fn read(rows: &dyn Rows, id: MachineId) -> Result<Self, StateError> {
         let usage = Usage::shared(rows, &id.row_key())?;
         let usage = usage.unwrap_or_else(|| Hosted::new(&id.row_key(), Usage::none(id.clone())).into());
         let undone = undone_among(rows, usage.listings.iter().flat_map(|listing| &listing.imports))?;
@@ -231,7 +226,7 @@ impl Candidate {
     }
 
     /// Whether an earlier import has named Entra's owner of the device in `row`, which is part of `import`.
-    fn has_owner_of<R: Rows>(&self, rows: &R, row: &Listing, import: RequestId) -> Result<bool, StateError> {
+    fn has_owner_of(&self, rows: &dyn Rows, row: &Listing, import: RequestId) -> Result<bool, StateError> {
         self.usage
             .listings
             .iter()

@@ -18,7 +18,7 @@ use crate::machines::reported::contact::is_contact_due;
 use crate::state::features::{FeatureLevel, FeatureLevelRecord, LevelFields};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// When a computer has too many devices, an unverified one that has been silent for this long is dropped before a newer
 /// one.
@@ -44,9 +44,9 @@ impl Computer {
     }
 
     /// Adds a device at its first call. `keys` are the computer's keys.
-    pub(crate) fn add_device<R: Rows>(
+    pub(crate) fn add_device(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         (id, identity): (DeviceId, &Identity),
         keys: &[MachineKeyState],
         now: Timestamp,
@@ -155,9 +155,9 @@ impl MachineAccess {
 
     /// Builds the entry for a device at its first call. Also returns whether the device has proved all of the
     /// computer's `keys` that are in use.
-    pub(crate) fn first_call<R: Rows>(
+    pub(crate) fn first_call(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         (id, identity): (DeviceId, &Identity),
         keys: &[MachineKeyState],
         now: Timestamp,
@@ -203,8 +203,8 @@ impl MachineAccess {
 /// The keys that a device escrowed before the cluster began to record proofs. A device with a certificate from another
 /// CA is credited with none, and must send its keys again: they cannot be distinguished from the keys of another device
 /// with the same name.
-fn keys_stored_before_proofs<R: Rows>(
-    rows: &R,
+fn keys_stored_before_proofs(
+    rows: &dyn Rows,
     identity: &Identity,
     enrolled: Option<&DeviceRecord>,
     keys: &[MachineKeyState],
@@ -225,7 +225,7 @@ fn keys_stored_before_proofs<R: Rows>(
 }
 
 /// Since when the cluster has recorded which device sent a key. Meaningless below feature level 12.
-pub(crate) fn proofs_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
+pub(crate) fn proofs_since(rows: &dyn Rows) -> Result<Timestamp, StateError> {
     let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
     Ok(LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since))
 }

@@ -51,9 +51,9 @@ fn volume_of<'r>(report: &'r MachineReport, key: &KeyRecord) -> Option<&'r Volum
 impl Computer {
     /// Compares the drives in the `report` of `device` with the escrowed keys. `at` is the time of the report. Returns
     /// the keys to retire, if any.
-    pub(crate) fn note_drives<R: Rows>(
+    pub(crate) fn note_drives(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         (machine, device): (&MachineRecord, Option<DeviceId>),
         (report, at): (&MachineReport, Timestamp),
         now: Timestamp,
@@ -125,9 +125,9 @@ impl Computer {
 
     /// Credits a trusted device with the keys that it lists for its unlocked drives, as if it had sent their secrets.
     /// This does not apply to a key that another device in use has sent.
-    fn prove_listed_keys<R: Rows>(
+    fn prove_listed_keys(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         id: DeviceId,
         report: &MachineReport,
         keys: &[MachineKeyState],
@@ -183,9 +183,9 @@ impl Computer {
     }
 
     /// The salvaged keys that the device `id` may have escrowed: they have its identity, and it had enrolled by then.
-    fn salvaged_keys_of<R: Rows>(
+    fn salvaged_keys_of(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         id: DeviceId,
         keys: &[MachineKeyState],
     ) -> Result<Vec<KeyId>, StateError> {

@@ -17,9 +17,9 @@ use crate::state::{Rows, StateError};
 
 impl Computer {
     /// Records that `device` has escrowed a new key.
-    pub(crate) fn note_new_key<R: Rows>(
+    pub(crate) fn note_new_key(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         device: Option<DeviceId>,
         key: &KeyRecord,
     ) -> Result<(), StateError> {
@@ -50,16 +50,16 @@ impl Computer {
     }
 
     /// Whether an authoritative agent has escrowed a current key of the computer.
-    fn has_agent<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+    fn has_agent(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         let keys = crate::keys::rotation::recent_keys_of(rows, &self.machine)?;
         let mut current = self.current_keys(&keys).map(|stored| &stored.key);
         Ok(current.any(|key| key.escrowed_by.role == Role::Agent && !self.withheld.contains(&key.id)))
     }
 
     /// The devices from which the device `id` has taken over the drive `volume`. Their users also get its next keys.
-    fn earlier_holders_of_drive<R: Rows>(
+    fn earlier_holders_of_drive(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         id: DeviceId,
         volume: &VolumeId,
     ) -> Result<Vec<DeviceId>, StateError> {
@@ -90,9 +90,9 @@ impl Computer {
     /// Records that `device` has sent the secret of `key`, one of the escrowed `keys`, for its drive `volume`. This can
     /// verify the device, make it the successor of the key's earlier senders, and demote sole devices that lack the
     /// key.
-    pub(crate) fn note_resent_key<R: Rows>(
+    pub(crate) fn note_resent_key(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         (device, volume): (Option<DeviceId>, &VolumeId),
         key: &KeyRecord,
         keys: &[MachineKeyState],
@@ -207,9 +207,9 @@ impl Computer {
 
 impl MachineAccess {
     /// Whether sending the secret of `key`, one of the escrowed `keys`, shows that `device` has the computer's disk.
-    pub(crate) fn is_evidence<R: Rows>(
+    pub(crate) fn is_evidence(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         device: Option<DeviceId>,
         key: &KeyRecord,
         keys: &[MachineKeyState],

@@ -46,8 +46,8 @@ fn with_predecessors<'k>(
 
 /// The [keys of](keys_of) `machine`, plus the `reported` keys that are archived. For the first report, other archived
 /// keys are added too, because one of them may be the only sign of an earlier disk.
-fn keys_with_reported<'a, R: Rows>(
-    rows: &R,
+fn keys_with_reported<'a>(
+    rows: &dyn Rows,
     machine: &MachineRecord,
     reported: impl Iterator<Item = &'a KeyId>,
     is_first: bool,
@@ -74,11 +74,7 @@ struct ReportedUsers<'a> {
 }
 
 impl<'a> ReportedUsers<'a> {
-    fn of<R: Rows>(
-        rows: &R,
-        device: Option<DeviceId>,
-        report: &'a MachineReport,
-    ) -> Result<Self, StateError> {
+    fn of(rows: &dyn Rows, device: Option<DeviceId>, report: &'a MachineReport) -> Result<Self, StateError> {
         Ok(Self { device, users: &report.users, domains: policy::in_force(rows)?.domains.clone() })
     }
 
@@ -105,9 +101,9 @@ impl MachineAccess {
 
     /// Compares the system volume in `report` with the escrowed keys. If the volume is new, closes the old keys and
     /// ends the old assignments. `at` is the time of the report, and its sender `device` must be authoritative.
-    pub(crate) fn check_volume<R: Rows>(
+    pub(crate) fn check_volume(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         (machine, device): (&MachineRecord, Option<DeviceId>),
         (report, at): (&MachineReport, Timestamp),
         now: Timestamp,
@@ -220,9 +216,9 @@ impl MachineAccess {
 
     /// After a new system volume, closes the keys that were created before `began` and whose volumes are missing from
     /// the `report`.
-    fn close_missing_volumes<R: Rows>(
+    fn close_missing_volumes(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         keys: &[MachineKeyState],
         report: &MachineReport,
         began: Timestamp,

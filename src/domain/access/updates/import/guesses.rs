@@ -51,9 +51,9 @@ impl Computer {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn reason_to_send<R: Rows>(
+    pub fn reason_to_send(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         key: &KeyRecord,
     ) -> Result<Option<&'static str>, StateError> {
         let guesses = self.usage.renames.guesses.iter().filter(|_| !self.life.is_retired_in_source);
@@ -67,9 +67,9 @@ impl Computer {
     }
 
     /// The imports that support storing `key` under its computer. There is no list if anything but imports supports it.
-    pub(crate) fn imports_supporting_key<R: Rows>(
+    pub(crate) fn imports_supporting_key(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         key: &KeyRecord,
     ) -> Result<SupportingImports, StateError> {
         if !self.rests_on_imports(key) {

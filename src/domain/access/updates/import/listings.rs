@@ -14,9 +14,9 @@ use crate::state::{Rows, StateError};
 
 impl Computer {
     /// The computer's listings after adding `new`.
-    pub(crate) fn listings_with<R: Rows>(
+    pub(crate) fn listings_with(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         new: Stated<Listing>,
     ) -> Result<Vec<Stated<Listing>>, StateError> {
         Ok(self.bounded_listings(new.added_to(rows, &self.usage.listings)?))
@@ -47,9 +47,9 @@ impl Computer {
 
 impl KeyPast {
     /// The key's Entra devices after adding `new`.
-    pub(crate) fn devices_with<R: Rows>(
+    pub(crate) fn devices_with(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         new: Stated<Uuid>,
     ) -> Result<Vec<Stated<Uuid>>, StateError> {
         let mut devices = new.added_to(rows, &self.devices)?;
@@ -61,7 +61,7 @@ impl KeyPast {
 
 impl<T: Clone + PartialEq> Stated<T> {
     /// The `stored` facts with this one added, and without those whose imports are all undone.
-    fn added_to<R: Rows>(self, rows: &R, stored: &[Self]) -> Result<Vec<Self>, StateError> {
+    fn added_to(self, rows: &dyn Rows, stored: &[Self]) -> Result<Vec<Self>, StateError> {
         let undone = undone_among(rows, stored.iter().flat_map(|old| &old.imports))?;
         let mut facts = Vec::new();
         for old in stored {

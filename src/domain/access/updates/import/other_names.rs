@@ -15,9 +15,9 @@ use crate::state::{Rows, StateError};
 impl Computer {
     /// Ends the assignments that an importer made by escrowing single keys before the time `at`, unless the imported
     /// `users` include one of that person's names.
-    pub(crate) fn replace_users_of_single_keys<R: Rows>(
+    pub(crate) fn replace_users_of_single_keys(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         users: &[UserName],
         at: Timestamp,
         now: Timestamp,
@@ -37,9 +37,9 @@ impl Computer {
 
     /// The `users` of an imported row. A user whose ended assignment under another name blocks imports is given that
     /// name instead, so that the row makes no new assignment.
-    pub(crate) fn under_barred_names<R: Rows>(
+    pub(crate) fn under_barred_names(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         users: &[UserName],
     ) -> Result<Vec<UserName>, StateError> {
         if self.is_level_12 || !self.credible_assignments().any(blocks_imports) {

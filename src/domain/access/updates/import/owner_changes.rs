@@ -17,7 +17,7 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::updates::key_marks::ARCHIVED_KEYS_READ_MAX;
 use crate::keys::lookup;
 use crate::keys::rotation::{archived_keys_of, keys_of};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// A period during which a computer went to another user. It excludes its start and includes its end.
 pub(crate) type OwnerChange = (Timestamp, Timestamp);
@@ -25,9 +25,9 @@ pub(crate) type OwnerChange = (Timestamp, Timestamp);
 impl MachineAccess {
     /// Closes each key whose volume got a newer key during one of the `changes` of owner. The name may have gone to
     /// another computer, so the new owner must not get the older key. A report that lists the key reopens it.
-    pub(crate) fn close_keys_at<R: Rows>(
+    pub(crate) fn close_keys_at(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         changes: &[OwnerChange],
     ) -> Result<(), StateError> {
         if changes.is_empty() {
@@ -125,7 +125,7 @@ impl Computer {
     }
 
     /// Recomputes which keys the imports close, after an undo or a correction.
-    pub(crate) fn recompute_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+    pub(crate) fn recompute_closed_keys(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         let (was_closed, mut past_changes) = (self.closed_ids(), BTreeSet::new());
         self.closed_keys.retain(|closed| !closed.by_import);
         // A later row may have moved or hidden a change of owner. That change still keeps closed keys closed, but does

@@ -31,9 +31,9 @@ impl Repetitions {
 
     /// Takes out the statement to add to `statements` when the import `undone` is removed from them: the newest dropped
     /// copy that is not undone, or else a placeholder that assigns nobody and keeps former users out.
-    fn recall<R: Rows>(
+    fn recall(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         statements: &[ImportStatement],
         undone: RequestId,
     ) -> Result<Option<ImportStatement>, StateError> {
@@ -111,9 +111,9 @@ impl Computer {
     }
 
     /// Restores the dropped statements that are needed once `import` is undone.
-    pub(crate) fn recall_repetitions<R: Rows>(
+    pub(crate) fn recall_repetitions(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         import: RequestId,
     ) -> Result<(), StateError> {
         let statements = &mut self.released.imports;

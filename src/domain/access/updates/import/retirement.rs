@@ -8,7 +8,7 @@ use crate::state::{Rows, StateError};
 impl Computer {
     /// Whether an import began the current retirement, and its source still lists the computer as retired. This stays
     /// true if an officer has confirmed the retirement.
-    pub(crate) fn is_retired_by_import<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+    pub(crate) fn is_retired_by_import(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         let Some(retirement) = self.life.retirement().filter(|_| self.life.is_retired_in_source) else {
             return Ok(false);
         };

@@ -19,7 +19,7 @@ impl Computer {
     /// Turns rehired people into ordinary former users. They do not get the computer back, but an import or a sign-in
     /// can assign them again. No index leads from a name to its ended assignments, so this runs whenever the computer
     /// is read.
-    pub(crate) fn unblock_rehires<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+    pub(crate) fn unblock_rehires(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         for assignment in &mut self.assignments {
             if let Some((at, EndCause::Released)) = assignment.end
                 && NameDigest::of(&assignment.user).rehired_at(rows)? > Some(at)
@@ -32,9 +32,9 @@ impl Computer {
 
     /// Ends the assignments of leavers that came back before the cluster knew of the release. `is_selected` is given
     /// each assignment and the time of its name's release. Returns whether any assignment has ended.
-    pub(crate) fn end_overlooked_leavers<R: Rows>(
+    pub(crate) fn end_overlooked_leavers(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         is_selected: impl Fn(&Self, &Assignment, Timestamp) -> bool,
         now: Timestamp,
     ) -> Result<bool, StateError> {
@@ -61,9 +61,9 @@ impl Computer {
     }
 
     /// Ends the assignments of leavers that have come back, compared with the assignments `before` a change.
-    pub(crate) fn end_returned_leavers<R: Rows>(
+    pub(crate) fn end_returned_leavers(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         before: &[Assignment],
         now: Timestamp,
     ) -> Result<(), StateError> {
@@ -110,9 +110,9 @@ impl Computer {
 
     /// Whether the `earlier` assignments, whose names were released at the time `at`, show that the leaver had the
     /// computer and no successor did.
-    fn show_only_leaver<'a, R: Rows>(
+    fn show_only_leaver<'a>(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         earlier: impl Iterator<Item = &'a Assignment>,
         at: Timestamp,
     ) -> Result<bool, StateError> {
@@ -147,9 +147,9 @@ impl Computer {
     }
 
     /// The SID of the user of `assignment`, unless that SID was part of the release at the time `at`.
-    pub(crate) fn successors_sid<R: Rows>(
+    pub(crate) fn successors_sid(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         assignment: &Assignment,
         at: Timestamp,
     ) -> Result<Option<&UserName>, StateError> {
@@ -159,9 +159,9 @@ impl Computer {
 
     /// Whether `assignment` is current only because a salvage has stored the release at the time `at`, but has not yet
     /// applied it to this computer.
-    fn awaits_release<R: Rows>(
+    fn awaits_release(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         assignment: &Assignment,
         at: Timestamp,
     ) -> Result<bool, StateError> {
@@ -176,9 +176,9 @@ impl Computer {
     }
 
     /// Whether one of the `others` shows that the present holder of `name` was a user under another name.
-    fn had_other_name<'a, R: Rows>(
+    fn had_other_name<'a>(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         name: &UserName,
         mut others: impl Iterator<Item = &'a Assignment>,
     ) -> Result<bool, StateError> {
@@ -189,9 +189,9 @@ impl Computer {
 
     /// Whether `assignment` has replaced one under another name of the same person, and that other name was not part of
     /// the release at the time `at`. The person is then the successor.
-    fn has_replaced_alias<R: Rows>(
+    fn has_replaced_alias(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         assignment: &Assignment,
         at: Timestamp,
     ) -> Result<bool, StateError> {
@@ -205,9 +205,9 @@ impl Computer {
 
     /// Ends `assignment` as the release would have: together with the other names of its account, unless the person
     /// still holds one of them.
-    fn end_account<R: Rows>(
+    fn end_account(
         &mut self,
-        rows: &R,
+        rows: &dyn Rows,
         assignment: &Assignment,
         now: Timestamp,
     ) -> Result<(), StateError> {

@@ -17,9 +17,9 @@ use crate::state::{Rows, StateError};
 
 impl Computer {
     /// Every user name that the computer has had until `now`, each once. Only authoritative sources count.
-    pub(crate) fn all_users_ever<R: Rows>(
+    pub(crate) fn all_users_ever(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         now: Timestamp,
     ) -> Result<Vec<LostUser>, StateError> {
         let devices = self.usage.installations.iter().filter(|installation| {
@@ -57,7 +57,7 @@ impl Computer {
     }
 
     /// The lost names of the leaver whose names were released at the time `at`.
-    pub(crate) fn lost_leaver<R: Rows>(&self, rows: &R, at: Timestamp) -> Result<Vec<LostUser>, StateError> {
+    pub(crate) fn lost_leaver(&self, rows: &dyn Rows, at: Timestamp) -> Result<Vec<LostUser>, StateError> {
         let mut names = Vec::new();
         for lost in self.usage.lost_users.iter().filter(|lost| lost.since < at) {
             names.extend((lost.name.released_at(rows)? == Some(at)).then_some(*lost));
@@ -67,9 +67,9 @@ impl Computer {
 
     /// Whether `assignment` comes from a sign-in that the release at the time `at` would have blocked, if the leaver's
     /// assignment had not been lost.
-    pub(crate) fn is_sign_in_of_lost_leaver<R: Rows>(
+    pub(crate) fn is_sign_in_of_lost_leaver(
         &self,
-        rows: &R,
+        rows: &dyn Rows,
         assignment: &Assignment,
         at: Timestamp,
     ) -> Result<bool, StateError> {

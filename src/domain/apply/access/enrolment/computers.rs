@@ -15,13 +15,13 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::legacy;
 use crate::reports::lookup;
-use crate::state::State;
+use crate::state::StateExt as _;
 
 /// How far a certificate's validity may be backdated from its time of issue. AD CS backdates it by ten minutes.
 const BACKDATED_MAX_MS: u64 = 15 * 60 * 1_000;
 
-pub(crate) fn enrol<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn enrol(
+    context: &mut ApplyContext<'_>,
     certificate: &ComputerCertificate,
     public_key: &PublicKeyHash,
 ) -> Result<(), ApplyError> {
@@ -97,8 +97,8 @@ pub(super) fn is_older(certificate: &ComputerCertificate, device: &DeviceRecord)
 
 /// The devices that have already enrolled as the computer `machine`. Also returns the name of a device that may be the
 /// same computer, but is not known to be in the same domain.
-pub(super) fn former_devices<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn former_devices(
+    context: &ApplyContext<'_>,
     machine: &MachineId,
 ) -> Result<(Vec<DeviceRecord>, Option<MachineId>), ApplyError> {
     let (domains, resolved_id) =

@@ -11,10 +11,10 @@ use crate::access::names::{CALLED_MAX, resolve};
 use crate::apply::machines::earlier::forget_users;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::legacy;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
-pub(super) fn enrol<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn enrol(
+    context: &mut ApplyContext<'_>,
     id: EnrolmentKeyId,
     machine: &MachineId,
     public_key: &PublicKeyHash,
@@ -34,20 +34,14 @@ pub(super) fn enrol<S: State>(
     Ok(())
 }
 
-pub(super) fn revoke<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-) -> Result<(), ApplyError> {
+pub(super) fn revoke(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), ApplyError> {
     let device =
         device_to_revoke(context, machine, &same_name_devices_by_host(context, machine, CALLED_MAX)?)?;
     Ok(revoke_device(context, device)?)
 }
 
 /// The users that this device reported cannot be told from the others, so the computer loses all of its users.
-fn revoke_device<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    device: DeviceRecord,
-) -> Result<(), StateError> {
+fn revoke_device(context: &mut ApplyContext<'_>, device: DeviceRecord) -> Result<(), StateError> {
     if !legacy::USERS_OUTLAST_DEVICES.holds(context.state)? {
         forget_users(context, &resolve(context.state, &device.machine, "")?.id())?;
     }

@@ -18,10 +18,10 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::legacy;
 use crate::reports::lookup;
-use crate::state::{Row as _, State, StateError};
+use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
 
-pub(super) fn enrol<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn enrol(
+    context: &mut ApplyContext<'_>,
     id: EnrolmentKeyId,
     machine: &MachineId,
     public_key: &PublicKeyHash,
@@ -60,8 +60,8 @@ pub(super) fn enrol<S: State>(
 }
 
 /// Returns the audit event of an enrolment that `key` allows. If the name is taken, the refusal ends with `advice`.
-pub(super) fn check_enrolment<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn check_enrolment(
+    context: &mut ApplyContext<'_>,
     key: &EnrolmentKeyRecord,
     device: (&MachineId, &PublicKeyHash),
     same_name_devices: &[DeviceRecord],
@@ -72,8 +72,8 @@ pub(super) fn check_enrolment<S: State>(
 }
 
 /// Why `key` may not enrol `machine` with `public_key`. If the name is taken, the text ends with `advice`.
-fn denial_reason<S: State>(
-    context: &ApplyContext<'_, S>,
+fn denial_reason(
+    context: &ApplyContext<'_>,
     key: &EnrolmentKeyRecord,
     (machine, public_key): (&MachineId, &PublicKeyHash),
     same_name_devices: &[DeviceRecord],
@@ -106,10 +106,7 @@ fn denial_reason<S: State>(
 
 /// Treats the successor of the device `old` as a new installation: closes the keys of `old`, and ends all assignments.
 /// Nothing changes if `old` was not authoritative or proved no key, because it may have been a stranger's.
-fn replace_computer<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    old: &DeviceRecord,
-) -> Result<(), StateError> {
+fn replace_computer(context: &mut ApplyContext<'_>, old: &DeviceRecord) -> Result<(), StateError> {
     let Some(machine) = machine_of(context, old)? else { return Ok(()) };
     let (id, at) = (old.id(), context.at);
     edit(context, &machine, |access| {
@@ -122,10 +119,7 @@ fn replace_computer<S: State>(
     })
 }
 
-pub(super) fn revoke<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-) -> Result<(), ApplyError> {
+pub(super) fn revoke(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), ApplyError> {
     if legacy::NO_ASSIGNMENTS.holds(context.state)? {
         return level_11::revoke(context, machine);
     }
@@ -135,8 +129,8 @@ pub(super) fn revoke<S: State>(
 
 /// The device that is enrolled as `machine`. Refuses if that device was replaced by one under another form of the name,
 /// because the revocation would otherwise seem to succeed while the successor keeps its access.
-pub(super) fn device_to_revoke<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn device_to_revoke(
+    context: &ApplyContext<'_>,
     machine: &MachineId,
     same_name_devices: &[DeviceRecord],
 ) -> Result<DeviceRecord, ApplyError> {
@@ -148,8 +142,8 @@ pub(super) fn device_to_revoke<S: State>(
     Err(Refusal::NotFound(format!("no device is enrolled as {machine}{advice}")).into())
 }
 
-pub(super) fn enrol_computer<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn enrol_computer(
+    context: &mut ApplyContext<'_>,
     certificate: &ComputerCertificate,
     public_key: &PublicKeyHash,
 ) -> Result<(), ApplyError> {
@@ -206,8 +200,8 @@ pub(super) fn enrol_computer<S: State>(
 
 /// Whether an officer has revoked the computer's last device, or rejected the check-ins of this certificate. A newer
 /// certificate does not lift a revocation, because a stolen computer can renew its certificate.
-fn is_revoked<S: State>(
-    context: &ApplyContext<'_, S>,
+fn is_revoked(
+    context: &ApplyContext<'_>,
     certificate: &ComputerCertificate,
     former: &[DeviceRecord],
 ) -> Result<bool, StateError> {

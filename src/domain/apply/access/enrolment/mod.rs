@@ -26,14 +26,11 @@ use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 const REVOKED_PAIR: &str = "this key pair was revoked: delete it and its certificate, and enrol again";
 
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    action: &EnrolmentAction,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, action: &EnrolmentAction) -> Result<Reply, ApplyError> {
     if !matches!(action, EnrolmentAction::Enrol { .. } | EnrolmentAction::EnrolComputer { .. }) {
         context.check_role(Operation::ManageEnrolment, "may not manage enrolment")?;
     }
@@ -53,8 +50,8 @@ pub(crate) fn apply<S: State>(
     Ok(Reply::EnrolmentChanged)
 }
 
-fn create_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn create_key(
+    context: &mut ApplyContext<'_>,
     id: EnrolmentKeyId,
     scope: &EnrolmentScope,
     devices: u32,
@@ -94,8 +91,8 @@ fn create_key<S: State>(
     Ok(())
 }
 
-pub(crate) fn revoke_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn revoke_key(
+    context: &mut ApplyContext<'_>,
     id: EnrolmentKeyId,
     with_devices: bool,
 ) -> Result<(), ApplyError> {
@@ -114,7 +111,7 @@ pub(crate) fn revoke_key<S: State>(
 
 /// Revokes every device that has enrolled as `machine`. Refuses if the only unrevoked devices are enrolled under
 /// another form of the name, because the revocation would otherwise seem to succeed while they keep their access.
-fn revoke<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+fn revoke(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), ApplyError> {
     if legacy::RIGHTS_BY_NAME.holds(context.state)? {
         return level_12::revoke(context, machine);
     }
@@ -137,10 +134,7 @@ fn revoke<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> R
 }
 
 /// Revokes a device, and ends the assignments that it created, because the device may have been a stranger's.
-pub(crate) fn revoke_device<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    device: DeviceRecord,
-) -> Result<(), StateError> {
+pub(crate) fn revoke_device(context: &mut ApplyContext<'_>, device: DeviceRecord) -> Result<(), StateError> {
     if let Some(machine) = machine_of(context, &device)? {
         let (id, at) = (Some(device.id()), context.at);
         edit(context, &machine, |access| {
@@ -152,7 +146,7 @@ pub(crate) fn revoke_device<S: State>(
     mark_revoked(context, device)
 }
 
-fn mark_revoked<S: State>(context: &mut ApplyContext<'_, S>, device: DeviceRecord) -> Result<(), StateError> {
+fn mark_revoked(context: &mut ApplyContext<'_>, device: DeviceRecord) -> Result<(), StateError> {
     if device.is_revoked {
         return Ok(());
     }
@@ -162,8 +156,8 @@ fn mark_revoked<S: State>(context: &mut ApplyContext<'_, S>, device: DeviceRecor
 
 /// Stores a device alongside the other devices with its name. `is_vouched_for` means that a computer certificate has
 /// verified it.
-pub(crate) fn store<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn store(
+    context: &mut ApplyContext<'_>,
     device: DeviceRecord,
     is_vouched_for: bool,
 ) -> Result<(), StateError> {
@@ -174,15 +168,15 @@ pub(crate) fn store<S: State>(
     device.store(context.state, is_vouched_for)
 }
 
-fn machine_of<S: State>(
-    context: &ApplyContext<'_, S>,
+fn machine_of(
+    context: &ApplyContext<'_>,
     device: &DeviceRecord,
 ) -> Result<Option<MachineRecord>, StateError> {
     lookup::machine(context.state, &resolve(context.state, &device.machine, "")?.id())
 }
 
-fn enrol<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn enrol(
+    context: &mut ApplyContext<'_>,
     id: EnrolmentKeyId,
     machine: &MachineId,
     public_key: &PublicKeyHash,
@@ -210,8 +204,8 @@ fn enrol<S: State>(
 }
 
 /// Returns the audit event of an enrolment with `key`. If `denied` has a reason, audits the denial and refuses instead.
-fn event_or_refusal<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn event_or_refusal(
+    context: &mut ApplyContext<'_>,
     key: &EnrolmentKeyRecord,
     (machine, public_key): (&MachineId, &PublicKeyHash),
     denied: Option<String>,
@@ -229,8 +223,8 @@ fn event_or_refusal<S: State>(
 }
 
 /// Stores the device, and counts it against `key`.
-fn register<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn register(
+    context: &mut ApplyContext<'_>,
     key: EnrolmentKeyRecord,
     machine: &MachineId,
     public_key: &PublicKeyHash,
@@ -246,8 +240,8 @@ fn register<S: State>(
 }
 
 /// Why `key` may not enrol `machine` with `public_key`.
-fn denial_reason<S: State>(
-    context: &ApplyContext<'_, S>,
+fn denial_reason(
+    context: &ApplyContext<'_>,
     key: &EnrolmentKeyRecord,
     (machine, public_key): (&MachineId, &PublicKeyHash),
 ) -> Result<Option<String>, ApplyError> {
@@ -279,8 +273,8 @@ fn denial_reason<S: State>(
 }
 
 /// The enrolled devices whose certificates may name the same computer as `machine`, by host name or serial number.
-pub(crate) fn namesakes<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(crate) fn namesakes(
+    context: &ApplyContext<'_>,
     machine: &MachineId,
 ) -> Result<Vec<DeviceRecord>, ApplyError> {
     // Devices get only half the slots of a host name, so that they cannot crowd out an imported computer.
@@ -293,8 +287,8 @@ pub(crate) fn namesakes<S: State>(
 
 /// The devices with the host name of `machine` that may be the same computer. Refuses a new form of the name if `limit`
 /// devices already have that host name.
-fn same_name_devices_by_host<S: State>(
-    context: &ApplyContext<'_, S>,
+fn same_name_devices_by_host(
+    context: &ApplyContext<'_>,
     machine: &MachineId,
     limit: usize,
 ) -> Result<Vec<DeviceRecord>, ApplyError> {
@@ -322,8 +316,8 @@ fn same_name_devices_by_host<S: State>(
     Ok(matching)
 }
 
-fn find_enrolment_key<S: State>(
-    context: &ApplyContext<'_, S>,
+fn find_enrolment_key(
+    context: &ApplyContext<'_>,
     id: EnrolmentKeyId,
 ) -> Result<EnrolmentKeyRecord, ApplyError> {
     Ok(context

@@ -7,12 +7,12 @@ use crate::command::{Reply, Reveal, Revealed};
 use crate::keys::KeyRecord;
 use crate::legacy;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
 /// Grants a reveal at level 1 or 2. These levels have no limits and no approvals, and store the time of a reveal only
 /// with the computer.
-pub(super) fn grant<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn grant(
+    context: &mut ApplyContext<'_>,
     reveal: &Reveal,
     reason: &str,
     key: KeyRecord,
@@ -25,8 +25,8 @@ pub(super) fn grant<S: State>(
 
 /// Answers the retry of a reveal that was remembered without a [`RepeatLimit`]. `None` if the reveal must be decided
 /// again. After an upgrade, the limit is derived as if the reveal had been granted at the current level.
-pub(super) fn repeat<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn repeat(
+    context: &ApplyContext<'_>,
     request: &RevealRequest<'_>,
     shown: Revealed,
 ) -> Result<Option<Reply>, StateError> {

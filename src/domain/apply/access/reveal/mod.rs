@@ -26,11 +26,11 @@ use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::number_key;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// Decides a reveal. With `is_escalated`, the caller asks an approver to override a denial.
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
     reveal: &Reveal,
     is_escalated: bool,
 ) -> Result<Reply, ApplyError> {
@@ -98,8 +98,8 @@ pub(crate) fn apply<S: State>(
 }
 
 /// The remembered answer to this request, unless it granted a reveal that may no longer be repeated.
-fn remembered_reply<S: State>(
-    context: &ApplyContext<'_, S>,
+fn remembered_reply(
+    context: &ApplyContext<'_>,
     request: &RevealRequest<'_>,
 ) -> Result<Option<Reply>, ApplyError> {
     let (shown, limit) = match requests::answered(context)? {
@@ -116,8 +116,8 @@ fn remembered_reply<S: State>(
 }
 
 /// The reply to store for retries of a granted reveal.
-pub(crate) fn to_remember<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(crate) fn to_remember(
+    context: &ApplyContext<'_>,
     shown: Revealed,
     limit: RepeatLimit,
 ) -> Result<Reply, StateError> {
@@ -128,8 +128,8 @@ pub(crate) fn to_remember<S: State>(
 }
 
 /// Counts and audits a reveal, uses up its approval, and makes a rotation due.
-fn grant<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn grant(
+    context: &mut ApplyContext<'_>,
     reveal: &Reveal,
     reason: &str,
     granted: Granted,
@@ -164,8 +164,8 @@ fn grant<S: State>(
 }
 
 /// Counts a reveal towards the limit of the person `by` and the limit of the whole cluster.
-pub(crate) fn count<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn count(
+    context: &mut ApplyContext<'_>,
     by: &Identity,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
@@ -178,8 +178,8 @@ pub(crate) fn count<S: State>(
 }
 
 /// Audits a reveal or its denial, and returns the sequence number of the audit record.
-fn audit_reveal<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn audit_reveal(
+    context: &mut ApplyContext<'_>,
     reveal: &Reveal,
     reason: &str,
     machine: Option<MachineId>,
@@ -195,8 +195,8 @@ fn audit_reveal<S: State>(
 }
 
 /// Records that a person saw the key at `shown_at`, and that its device must rotate it.
-pub(crate) fn mark_seen<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn mark_seen(
+    context: &mut ApplyContext<'_>,
     id: KeyId,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
@@ -207,8 +207,8 @@ pub(crate) fn mark_seen<S: State>(
 
 /// Marks `key` as disclosed, and its computer as due for a rotation. No rotation is due for a replaced, disputed or
 /// withdrawn key: such a key opens no drive in use, so no rotation could ever retire it.
-fn require_rotation<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn require_rotation(
+    context: &mut ApplyContext<'_>,
     mut key: KeyRecord,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {

@@ -15,7 +15,7 @@ use crate::keys::{KeyRecord, MachineKey};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError};
 
 /// How an escrow relates to the stored keys.
 pub(super) enum Case {
@@ -40,10 +40,7 @@ pub(super) enum Case {
 }
 
 /// Classifies `offer`. The *holder* is the stored key that has the offered id.
-pub(super) fn classify<S: State>(
-    context: &ApplyContext<'_, S>,
-    offer: &Offer<'_>,
-) -> Result<Case, StateError> {
+pub(super) fn classify(context: &ApplyContext<'_>, offer: &Offer<'_>) -> Result<Case, StateError> {
     let escrow = offer.escrow;
     let (holder, secret) =
         (lookup::key(context.state, escrow.key_id)?, SecretRecord::read(context.state, escrow.fingerprint)?);
@@ -69,8 +66,8 @@ pub(super) fn classify<S: State>(
 }
 
 /// Classifies an offer that has no disputes, or whose disputes have been resolved.
-pub(super) fn without_disputes<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn without_disputes(
+    context: &ApplyContext<'_>,
     offer: &Offer<'_>,
     holder: Option<KeyRecord>,
 ) -> Result<Case, StateError> {
@@ -91,8 +88,8 @@ pub(super) fn without_disputes<S: State>(
 }
 
 /// Classifies an escrow that is sealed for the name under which its `machine` is stored.
-pub(super) fn classify_on_machine<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn classify_on_machine(
+    context: &ApplyContext<'_>,
     escrow: &Escrow,
     machine: Option<MachineRecord>,
     holder: Option<KeyRecord>,
@@ -132,8 +129,8 @@ pub(super) fn classify_by_id(holder: &KeyRecord, escrow: &Escrow) -> Option<Case
 /// Finds the computer's key that the escrow repeats under another id. If several keys match, the oldest is chosen, so
 /// that a retry gets the same reply whatever was stored meanwhile. Retired keys, such as one whose derived id was
 /// replaced, come last.
-pub(super) fn find_same_key<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn find_same_key(
+    context: &ApplyContext<'_>,
     keys: &[MachineKey],
     escrow: &Escrow,
 ) -> Result<Option<KeyRecord>, StateError> {
@@ -152,8 +149,8 @@ pub(super) fn find_same_key<S: State>(
 
 /// The reply to an escrow that is sealed under an old data key; `None` if it uses the current one. The reply is not
 /// remembered, because the node seals the key again and repeats the same request.
-pub(super) fn sealed_with_old_key<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn sealed_with_old_key(
+    context: &ApplyContext<'_>,
     escrow: &Escrow,
 ) -> Result<Option<Reply>, ApplyError> {
     let current = match context.state.shared::<KeyringRecord>(ONLY_ROW)? {
@@ -181,8 +178,8 @@ pub(super) fn is_replaced(stored: &KeyRecord, escrow: &Escrow) -> bool {
 
 /// Whether `stored` is the escrowed key, and has already moved to another record of the computer. A merge of two
 /// records moves their keys in several steps.
-pub(super) fn is_moved<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn is_moved(
+    context: &ApplyContext<'_>,
     stored: &KeyRecord,
     escrow: &Escrow,
 ) -> Result<bool, StateError> {
@@ -195,11 +192,7 @@ pub(super) fn is_moved<S: State>(
 }
 
 /// Whether `secret` was purged from the unused id `id`, as opposed to having lost that id in a dispute.
-fn is_purged_copy<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: KeyId,
-    secret: &SecretRecord,
-) -> Result<bool, StateError> {
+fn is_purged_copy(context: &ApplyContext<'_>, id: KeyId, secret: &SecretRecord) -> Result<bool, StateError> {
     Ok(secret.former_ids.contains(&id)
         && !KeySources::read(context.state, id)?.rivals.iter().any(|rival| secret.keys.contains(rival)))
 }

@@ -38,7 +38,7 @@ use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::salvage::Subject;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// What happens to a copy of the offered secret that is stored under another computer.
 #[expect(clippy::large_enum_variant, reason = "it is executed at once, and never stored")]
@@ -103,8 +103,8 @@ pub(super) enum Revival {
 }
 
 /// The keys with the offered `secret` that are in use under other computers.
-pub(super) fn copies_elsewhere<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn copies_elsewhere(
+    context: &ApplyContext<'_>,
     escrow: &Escrow,
     secret: &SecretRecord,
     holder: Option<KeyRecord>,
@@ -119,8 +119,8 @@ pub(super) fn copies_elsewhere<S: State>(
 }
 
 /// Decides about a `copy` of the offered secret that is stored under another computer.
-pub(super) fn classify_copy<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn classify_copy(
+    context: &ApplyContext<'_>,
     offer: &Offer<'_>,
     copy: &KeyRecord,
 ) -> Result<CopyCase, StateError> {
@@ -189,7 +189,7 @@ pub(super) fn classify_copy<S: State>(
 }
 
 /// Whether an officer has decided the place of `key`, even in changes that a restore has lost.
-fn is_filed_by_officer<S: State>(context: &ApplyContext<'_, S>, key: KeyId) -> Result<bool, StateError> {
+fn is_filed_by_officer(context: &ApplyContext<'_>, key: KeyId) -> Result<bool, StateError> {
     Ok(KeySources::read(context.state, key)?.is_vouched()
         || Subject::LostFiling(key).decided_at(context.state)?.is_some())
 }
@@ -202,8 +202,8 @@ pub(super) fn describe_rename(machine: &MachineId) -> String {
 /// Whether `other` is a record that an import created for the same computer as `machine`. That requires that no device
 /// has checked in under `other`, that the host name is the same, and that the caller has sent the secret of `copy`,
 /// which was never revealed.
-fn is_other_record<S: State>(
-    context: &ApplyContext<'_, S>,
+fn is_other_record(
+    context: &ApplyContext<'_>,
     copy: &KeyRecord,
     other: &MachineAccess,
     machine: &MachineId,
@@ -226,10 +226,7 @@ fn is_other_record<S: State>(
 }
 
 /// Decides about the keys of the offer's computer that have the offered secret, and about the holder of the offered id.
-pub(super) fn classify_own<S: State>(
-    context: &ApplyContext<'_, S>,
-    offer: &Offer<'_>,
-) -> Result<OwnCase, ApplyError> {
+pub(super) fn classify_own(context: &ApplyContext<'_>, offer: &Offer<'_>) -> Result<OwnCase, ApplyError> {
     let escrow = offer.escrow;
     let (local_copies, holder) =
         (copies_on_machine(context, escrow)?, lookup::key(context.state, escrow.key_id)?);
@@ -248,8 +245,8 @@ pub(super) fn classify_own<S: State>(
 
 /// The unarchived keys of the offer's computer that have the offered secret. Keys in use come first, then retired keys,
 /// then disputed and withdrawn ones; each group has the oldest first.
-pub(super) fn copies_on_machine<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn copies_on_machine(
+    context: &ApplyContext<'_>,
     escrow: &Escrow,
 ) -> Result<Vec<KeyRecord>, StateError> {
     let listed = copies::unarchived_on(context, &escrow.machine, escrow.fingerprint)?;
@@ -265,8 +262,8 @@ pub(super) fn copies_on_machine<S: State>(
 /// Finds the key among `local_copies` that is the offered key under another id. An import and a device may name one
 /// volume differently, so between them the name is ignored. Between two imports or two devices the name must match,
 /// because one passphrase may open two volumes.
-fn find_under_other_id<S: State>(
-    context: &ApplyContext<'_, S>,
+fn find_under_other_id(
+    context: &ApplyContext<'_>,
     offer: &Offer<'_>,
     mut local_copies: Vec<KeyRecord>,
 ) -> Result<Option<KeyRecord>, StateError> {
@@ -285,8 +282,8 @@ fn find_under_other_id<S: State>(
 }
 
 /// Plans what the offer changes about `key`, which has the same secret.
-pub(super) fn plan_take_over<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn plan_take_over(
+    context: &ApplyContext<'_>,
     offer: &Offer<'_>,
     key: KeyRecord,
 ) -> Result<TakeOver, StateError> {
@@ -317,8 +314,8 @@ pub(super) fn plan_take_over<S: State>(
 
 /// Decides between the offer and the `holder` of its id. `local_copies` may include the offered secret, stored by an
 /// earlier dispute.
-fn decide_contested_id<S: State>(
-    context: &ApplyContext<'_, S>,
+fn decide_contested_id(
+    context: &ApplyContext<'_>,
     offer: &Offer<'_>,
     holder: KeyRecord,
     local_copies: &[KeyRecord],
@@ -383,8 +380,8 @@ fn decide_contested_id<S: State>(
 
 /// Whether a new copy of `holder` would bypass what a salvage has recorded about it: that a restore has lost a move of
 /// the key, or a correction of its secret.
-fn would_bypass_salvage<S: State>(
-    context: &ApplyContext<'_, S>,
+fn would_bypass_salvage(
+    context: &ApplyContext<'_>,
     offer: &Offer<'_>,
     holder: &KeyRecord,
 ) -> Result<bool, StateError> {
@@ -394,13 +391,13 @@ fn would_bypass_salvage<S: State>(
 }
 
 /// Whether `key` was overruled in changes that a restore has lost, and nobody has put it back into use since.
-fn was_overruled_in_lost_changes<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
+fn was_overruled_in_lost_changes(rows: &dyn Rows, key: KeyId) -> Result<bool, StateError> {
     Ok(Subject::LostOverruling(key).decided_at(rows)? > Subject::Key(key).decided_at(rows)?)
 }
 
 /// Finds the key among `local_copies` that an earlier dispute about the escrow's id has stored.
-pub(super) fn rival_among<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn rival_among(
+    context: &ApplyContext<'_>,
     escrow: &Escrow,
     local_copies: &[KeyRecord],
 ) -> Result<Option<KeyRecord>, StateError> {
@@ -414,11 +411,7 @@ pub(super) fn rival_among<S: State>(
 
 /// Whether a device offers the key of another computer's data disk, which is plugged into it. No copy is stored then:
 /// the key is already escrowed, and a copy would give it to the users of this computer.
-pub(super) fn is_visiting_disk<S: State>(
-    context: &ApplyContext<'_, S>,
-    offer: &Offer<'_>,
-    holder: &KeyRecord,
-) -> bool {
+pub(super) fn is_visiting_disk(context: &ApplyContext<'_>, offer: &Offer<'_>, holder: &KeyRecord) -> bool {
     let escrow = offer.escrow;
     let is_back_home = holder.volume.is_removable() && !escrow.volume.is_removable();
     is_elsewhere(holder, escrow)
@@ -432,8 +425,8 @@ pub(super) fn is_elsewhere(holder: &KeyRecord, escrow: &Escrow) -> bool {
 }
 
 /// The keys in use that the offer would move or withdraw. Empty unless two-person control is on.
-pub(super) fn overruled_by<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn overruled_by(
+    context: &ApplyContext<'_>,
     offer: &Offer<'_>,
 ) -> Result<Vec<KeyRecord>, StateError> {
     if !offer.notes.overrules || !approvals::is_on(context.state)? {
@@ -457,8 +450,8 @@ pub(super) fn overruled_by<S: State>(
 }
 
 /// Whether the offer is an import that overrules `key`.
-pub(super) fn may_overrule<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn may_overrule(
+    context: &ApplyContext<'_>,
     offer: &Offer<'_>,
     key: &KeyRecord,
 ) -> Result<bool, StateError> {

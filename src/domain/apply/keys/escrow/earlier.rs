@@ -19,13 +19,10 @@ use crate::command::{Escrow, Escrowed, Reply};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
 use crate::legacy;
 use crate::reports::lookup;
-use crate::state::State;
+use crate::state::RowsExt as _;
 use crate::state::features::FeatureLevel;
 
-pub(super) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    offer: &Offer<'_>,
-) -> Result<Reply, ApplyError> {
+pub(super) fn apply(context: &mut ApplyContext<'_>, offer: &Offer<'_>) -> Result<Reply, ApplyError> {
     let (Offer { escrow, state, .. }, level) = (*offer, lookup::feature_level(context.state)?);
     check(context, escrow)?;
     let domain =
@@ -81,8 +78,8 @@ pub(super) fn apply<S: State>(
 }
 
 /// Replies from the `stored` key that has the offered id, if that is the same key.
-fn answer_by_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn answer_by_id(
+    context: &mut ApplyContext<'_>,
     stored: &KeyRecord,
     offer: &Offer<'_>,
     level: FeatureLevel,
@@ -94,8 +91,8 @@ fn answer_by_id<S: State>(
     Ok(is_same.then(|| already_escrowed(context, stored, offer)).transpose()?)
 }
 
-fn answer_if_same_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn answer_if_same_key(
+    context: &mut ApplyContext<'_>,
     stored: &KeyRecord,
     offer: &Offer<'_>,
 ) -> Result<Option<Reply>, ApplyError> {
@@ -103,8 +100,8 @@ fn answer_if_same_key<S: State>(
 }
 
 /// Finds the key among the computer's `keys` that the escrow repeats under another id.
-fn find_by_secret<S: State>(
-    context: &ApplyContext<'_, S>,
+fn find_by_secret(
+    context: &ApplyContext<'_>,
     keys: &[MachineKey],
     escrow: &Escrow,
     level: FeatureLevel,
@@ -119,8 +116,8 @@ fn find_by_secret<S: State>(
     Ok(matching.min_by_key(|key| key.position))
 }
 
-fn conflict<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn conflict(
+    context: &mut ApplyContext<'_>,
     stored: &KeyRecord,
     escrow: &Escrow,
     level: FeatureLevel,

@@ -25,11 +25,11 @@ use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// Executes `case`. `Readdressed` and `Overlaps` are preparatory steps, after which the escrow is classified again.
-pub(super) fn execute<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn execute(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     case: Case,
 ) -> Result<Reply, ApplyError> {
@@ -60,8 +60,8 @@ pub(super) fn execute<S: State>(
     }
 }
 
-fn add_new<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn add_new(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     machine: Option<MachineRecord>,
     copies: &[MachineKey],
@@ -85,8 +85,8 @@ fn add_new<S: State>(
 }
 
 /// The keys that an escrow is compared with. Empty for an unknown computer.
-pub(super) fn unarchived_keys<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(super) fn unarchived_keys(
+    context: &ApplyContext<'_>,
     machine: Option<&MachineRecord>,
 ) -> Result<Vec<MachineKey>, StateError> {
     machine.map_or(Ok(Vec::new()), |machine| capacity::unarchived(context, &machine.id))
@@ -98,8 +98,8 @@ pub(crate) fn machine_is_full(machine: &MachineId) -> Refusal {
 }
 
 /// Adds the key package or a better volume name to the `stored` key.
-fn complete<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn complete(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     stored: KeyRecord,
 ) -> Result<Reply, ApplyError> {
@@ -122,8 +122,8 @@ fn complete<S: State>(
 /// The reply to an escrow that is sealed for another name than the one under which its computer is stored. `OldDataKey`
 /// makes the node seal the key again. The computer's domain is stored first, so that the node then finds the right
 /// name.
-pub(super) fn sealed_for_another_name<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn sealed_for_another_name(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     is_known: bool,
 ) -> Result<Option<Reply>, StateError> {
@@ -139,8 +139,8 @@ pub(super) fn sealed_for_another_name<S: State>(
 
 /// Resolves each key that has the offered secret or id. A step may move other keys, so each key is classified only
 /// after the previous step. `None` if no step has produced a reply.
-fn settle_disputes<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn settle_disputes(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     secret: &SecretRecord,
     holder: Option<KeyRecord>,
@@ -161,8 +161,8 @@ fn settle_disputes<S: State>(
     resolve_own(context, offer, disputes::classify_own(context, offer)?)
 }
 
-fn resolve_copy<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn resolve_copy(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     copy: &KeyRecord,
     case: CopyCase,
@@ -207,8 +207,8 @@ fn resolve_copy<S: State>(
     Ok(None)
 }
 
-fn resolve_own<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn resolve_own(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     case: OwnCase,
 ) -> Result<Option<Reply>, ApplyError> {
@@ -260,8 +260,8 @@ fn resolve_own<S: State>(
     }
 }
 
-fn answer_repeat<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn answer_repeat(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     Repeat { key, assigns_user, notes }: Repeat,
 ) -> Result<Reply, StateError> {
@@ -274,8 +274,8 @@ fn without_user(escrow: &Escrow) -> Escrow {
 }
 
 /// Updates a stored key from the offer, and returns the updated key. A derived id changes with the name of the volume.
-fn take_over<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn take_over(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     TakeOver { mut key, renames_volume, revival }: TakeOver,
 ) -> Result<KeyRecord, ApplyError> {
@@ -304,11 +304,7 @@ fn take_over<S: State>(
     Ok(context.state.required(&key.id.row_key())?)
 }
 
-fn overrule<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-    import: RequestId,
-) -> Result<(), StateError> {
+fn overrule(context: &mut ApplyContext<'_>, key: &KeyRecord, import: RequestId) -> Result<(), StateError> {
     imports::keep_first_place(context, key)?;
     refile::change_state(
         context,
@@ -319,8 +315,8 @@ fn overrule<S: State>(
 }
 
 /// Refuses an escrow that conflicts with the stored key of the same id, and audits the attempt.
-fn conflict<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn conflict(
+    context: &mut ApplyContext<'_>,
     stored: &KeyRecord,
     offer: &Offer<'_>,
 ) -> Result<Reply, ApplyError> {
@@ -334,8 +330,8 @@ fn conflict<S: State>(
     record_conflict(context, offer.escrow, refusal)
 }
 
-pub(super) fn record_conflict<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn record_conflict(
+    context: &mut ApplyContext<'_>,
     escrow: &Escrow,
     refusal: Refusal,
 ) -> Result<Reply, ApplyError> {
@@ -353,8 +349,8 @@ pub(super) fn describe_fields(fields: &[&str]) -> String {
 }
 
 /// Stores an offer that conflicts with `holder` as disputed, and returns the refusal for the caller.
-fn refuse<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn refuse(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     holder: &KeyRecord,
     differing: &str,
@@ -396,8 +392,8 @@ fn refuse<S: State>(
 
 /// Stores the offer as a disputed key, unless it is already stored as `rival`. `None` if the computer has too many
 /// disputed keys, or no free slot.
-fn store_as_disputed<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn store_as_disputed(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     rival: Option<KeyRecord>,
 ) -> Result<Option<Escrowed>, ApplyError> {
@@ -447,8 +443,8 @@ fn store_as_disputed<S: State>(
 }
 
 /// Adds the key to the index of secrets, and records that the import supports it. Called once the offer is stored.
-pub(super) fn note_sources<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn note_sources(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
     escrowed: &Escrowed,
 ) -> Result<(), StateError> {

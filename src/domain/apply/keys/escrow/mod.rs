@@ -37,7 +37,6 @@ use crate::keys::KeyRecord;
 use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::State;
 
 /// Most bytes that sealing adds to a secret: the tag, and space for a header or for padding.
 pub const SEALED_OVERHEAD_MAX_BYTES: usize = 64;
@@ -73,17 +72,14 @@ impl<'a> Offer<'a> {
     }
 
     /// Whether the escrow comes from the computer that has the disk.
-    pub fn is_of_device<S: State>(&self, context: &ApplyContext<'_, S>) -> bool {
+    pub fn is_of_device(&self, context: &ApplyContext<'_>) -> bool {
         self.import.is_none()
             && (context.by().role == Role::Agent || context.command.source.device().is_some())
     }
 }
 
 /// Stores a key.
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    offer: &Offer<'_>,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, offer: &Offer<'_>) -> Result<Reply, ApplyError> {
     if legacy::NO_DISPUTES.holds(context.state)? {
         return earlier::apply(context, offer);
     }
@@ -114,7 +110,7 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Checks that the caller may escrow keys of this computer, and that the sizes are within bounds.
-fn check<S: State>(context: &ApplyContext<'_, S>, escrow: &Escrow) -> Result<(), ApplyError> {
+fn check(context: &ApplyContext<'_>, escrow: &Escrow) -> Result<(), ApplyError> {
     if !speaks_for(context.state, context.by(), Operation::Escrow, &escrow.machine)? {
         let why = format!("{} may not escrow keys of machine {}", context.by(), escrow.machine);
         return Err(Refusal::Denied(why).into());

@@ -15,11 +15,11 @@ use crate::keys::rotation::{MachineKeyState, key_of};
 use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// Writes a new key, and every row by which it is found.
-pub(super) fn write_new_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn write_new_key(
+    context: &mut ApplyContext<'_>,
     machine: Option<MachineRecord>,
     offer: &Offer<'_>,
     mut edit: Option<AccessEdit>,
@@ -56,8 +56,8 @@ pub(super) fn write_new_key<S: State>(
 }
 
 /// Stores a key under an unused id, without comparing it with other keys. `None` if the computer has no free slot.
-pub(super) fn add<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn add(
+    context: &mut ApplyContext<'_>,
     offer: &Offer<'_>,
 ) -> Result<Option<KeyRecord>, StateError> {
     let id = &offer.escrow.machine;
@@ -70,13 +70,13 @@ pub(super) fn add<S: State>(
 }
 
 /// The record that the offer would get if it were stored now.
-pub(super) fn record_of<S: State>(context: &ApplyContext<'_, S>, offer: &Offer<'_>) -> KeyRecord {
+pub(super) fn record_of(context: &ApplyContext<'_>, offer: &Offer<'_>) -> KeyRecord {
     offer.escrow.to_record(offer.state, context.by(), context.at, context.position)
 }
 
 /// Replies from the stored key. Only the key's creation date and the computer's record are updated.
-pub(super) fn already_escrowed<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn already_escrowed(
+    context: &mut ApplyContext<'_>,
     stored: &KeyRecord,
     offer: &Offer<'_>,
 ) -> Result<Reply, StateError> {
@@ -108,8 +108,8 @@ pub(super) fn escrowed(key: &KeyRecord, already_escrowed: bool) -> Escrowed {
 
 /// Retires the copies of `key` that have derived ids. A BitLocker key that was sent without its id is stored under a
 /// derived id, which no recovery screen shows. Once the same secret is sent with its real id, that key replaces it.
-pub(super) fn retire_derived_ids<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn retire_derived_ids(
+    context: &mut ApplyContext<'_>,
     keys: &[MachineKey],
     key: &KeyRecord,
 ) -> Result<(), StateError> {
@@ -139,11 +139,7 @@ pub(super) fn retire_derived_ids<S: State>(
 }
 
 /// Stores when a key was created. A known date is replaced only by an offer that overrules earlier imports.
-fn note_origin<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key_id: KeyId,
-    offer: &Offer<'_>,
-) -> Result<(), StateError> {
+fn note_origin(context: &mut ApplyContext<'_>, key_id: KeyId, offer: &Offer<'_>) -> Result<(), StateError> {
     if let Some(made_at) = offer.made_at
         && (offer.notes.overrules || lookup::origin(context.state, key_id)?.is_none())
     {
@@ -153,8 +149,8 @@ fn note_origin<S: State>(
 }
 
 /// Updates the computer of `key` from an escrow: its last contact, and its user.
-fn note_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn note_machine(
+    context: &mut ApplyContext<'_>,
     stored_machine: Option<MachineRecord>,
     key: &KeyRecord,
     (offer, has_new_key): (&Offer<'_>, bool),

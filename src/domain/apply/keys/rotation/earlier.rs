@@ -13,10 +13,10 @@ use crate::keys::rotation::{MachineKeyState, keys_of};
 use crate::keys::{KeyRecord, MachineKey};
 use crate::legacy;
 use crate::machines::MachineRecord;
-use crate::state::{State, StateError};
+use crate::state::StateError;
 
-pub(super) fn confirm_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn confirm_key(
+    context: &mut ApplyContext<'_>,
     mut confirmed: MachineKeyState,
     machine: MachineRecord,
 ) -> Result<Reply, ApplyError> {
@@ -42,8 +42,8 @@ pub(super) fn confirm_key<S: State>(
     if is_new { requests::remember(context, reply) } else { Ok(reply) }
 }
 
-pub(super) fn displace<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(super) fn displace(
+    context: &mut ApplyContext<'_>,
     keys: &[MachineKey],
     escrow: &Escrow,
 ) -> Result<(), StateError> {
@@ -53,8 +53,8 @@ pub(super) fn displace<S: State>(
     retire_oldest_pending(context, keys, |key| is_of_volume(&key.volume) && key.kind == escrow.kind)
 }
 
-pub(crate) fn retire_by_report<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn retire_by_report(
+    context: &mut ApplyContext<'_>,
     machine: MachineRecord,
 ) -> Result<MachineRecord, StateError> {
     if machine.rotation_owed_since.is_none() || legacy::EXACT_VOLUME_NAMES.holds(context.state)? {

@@ -23,13 +23,10 @@ use crate::machines::MachineRecord;
 use crate::machines::reported::VolumeReport;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 
 /// Confirms a key. A repeated confirmation changes nothing and is not audited, since no older key is left to retire.
-pub(crate) fn apply<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    confirm: &ConfirmKey,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut ApplyContext<'_>, confirm: &ConfirmKey) -> Result<Reply, ApplyError> {
     if !speaks_for(context.state, context.by(), Operation::Escrow, &confirm.machine)? {
         let why = format!("{} may not confirm keys of machine {}", context.by(), confirm.machine);
         return Err(Refusal::Denied(why).into());
@@ -51,8 +48,8 @@ pub(crate) fn apply<S: State>(
     confirm_key(context, confirmed, machine)
 }
 
-fn confirm_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn confirm_key(
+    context: &mut ApplyContext<'_>,
     mut confirmed: MachineKeyState,
     machine: MachineRecord,
 ) -> Result<Reply, ApplyError> {
@@ -96,11 +93,7 @@ fn confirm_key<S: State>(
 
 /// Whether the caller confirms a key whose secret it still has to send. The Linux agent stores no secrets, so there
 /// only a rotation gives the users a key.
-fn must_prove<S: State>(
-    context: &ApplyContext<'_, S>,
-    edit: &AccessEdit,
-    key: &KeyRecord,
-) -> Result<bool, StateError> {
+fn must_prove(context: &ApplyContext<'_>, edit: &AccessEdit, key: &KeyRecord) -> Result<bool, StateError> {
     if edit.access.is_level_12 || may_retire(Some(edit), key) || edit.access.is_rejected(edit.device) {
         return Ok(false);
     }
@@ -115,8 +108,8 @@ fn is_on_other_volume(volumes: &[VolumeReport], volume: &VolumeId, key: &KeyReco
 }
 
 /// Audits a confirmation if it `is_new`, updates the computer's last contact, and returns the reply.
-fn finish_confirmation<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn finish_confirmation(
+    context: &mut ApplyContext<'_>,
     confirmed: &KeyRecord,
     (mut machine, keys): (MachineRecord, &[MachineKeyState]),
     replaced: Vec<KeyId>,
@@ -158,8 +151,8 @@ fn may_retire(edit: Option<&AccessEdit>, key: &KeyRecord) -> bool {
 }
 
 /// Audits a confirmation, and updates the time since which the computer's rotation is due.
-fn audit_confirmation<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn audit_confirmation(
+    context: &mut ApplyContext<'_>,
     (machine, keys): (&mut MachineRecord, &[MachineKeyState]),
     key_id: KeyId,
     replaced: Vec<KeyId>,
@@ -173,8 +166,8 @@ fn audit_confirmation<S: State>(
 
 /// Frees a slot for one more pending key with the volume and kind of `escrow`. `keys` are the computer's keys. `edit`
 /// is `None` only at [earlier feature levels](earlier).
-pub(crate) fn displace<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn displace(
+    context: &mut ApplyContext<'_>,
     keys: &[MachineKey],
     escrow: &Escrow,
     edit: Option<&AccessEdit>,
@@ -187,8 +180,8 @@ pub(crate) fn displace<S: State>(
 }
 
 /// Retires the oldest pending keys for which `shares_limit` is true, until one more fits.
-fn retire_oldest_pending<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn retire_oldest_pending(
+    context: &mut ApplyContext<'_>,
     keys: &[MachineKey],
     shares_limit: impl Fn(&KeyRecord) -> bool,
 ) -> Result<(), StateError> {
@@ -210,8 +203,8 @@ fn retire_oldest_pending<S: State>(
 }
 
 /// Stores when `key` was first revealed.
-pub(crate) fn note_disclosure<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn note_disclosure(
+    context: &mut ApplyContext<'_>,
     key: &KeyRecord,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
@@ -232,7 +225,7 @@ fn was_replaced_by(key_id: KeyId, newer: KeyId) -> Refusal {
     ))
 }
 
-fn bring_into_use<S: State>(context: &mut ApplyContext<'_, S>, confirmed: &mut MachineKeyState) {
+fn bring_into_use(context: &mut ApplyContext<'_>, confirmed: &mut MachineKeyState) {
     let MachineKeyState { key, history } = confirmed;
     // If somebody saw the key before it was confirmed, it must be replaced like any disclosed key.
     key.state = if history.disclosed_at.is_some() { KeyState::Disclosed } else { KeyState::Active };
@@ -246,8 +239,8 @@ fn bring_into_use<S: State>(context: &mut ApplyContext<'_, S>, confirmed: &mut M
 }
 
 /// The volumes in the last report of the device.
-fn reported_volumes<S: State>(
-    context: &ApplyContext<'_, S>,
+fn reported_volumes(
+    context: &ApplyContext<'_>,
     machine: &MachineRecord,
 ) -> Result<Vec<VolumeReport>, StateError> {
     let report = lookup::compliance(context.state, &machine.id)?;
@@ -260,8 +253,8 @@ fn reported_volumes<S: State>(
 /// - If a rotation is due, the last report counts as a confirmation, and retires the keys that it no longer lists.
 ///   Pending keys stay, because the device may be about to use them. With an `edit`, this step happens only if the
 ///   caller sent that report.
-pub(crate) fn retire_by_report<S: State>(
-    context: &mut ApplyContext<'_, S>,
+pub(crate) fn retire_by_report(
+    context: &mut ApplyContext<'_>,
     mut machine: MachineRecord,
     edit: Option<&AccessEdit>,
 ) -> Result<MachineRecord, StateError> {
@@ -276,8 +269,8 @@ pub(crate) fn retire_by_report<S: State>(
     settle_by_volumes(context, machine, |key| may_retire(edit, key), is_same_volume)
 }
 
-fn settle_by_volumes<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn settle_by_volumes(
+    context: &mut ApplyContext<'_>,
     mut machine: MachineRecord,
     may_retire: impl Fn(&KeyRecord) -> bool,
     is_same: fn(&VolumeId, &VolumeId) -> bool,
@@ -352,8 +345,8 @@ fn replaced_keys(
 }
 
 /// Retires the `replaced` keys in favour of `successor`, both in the state and in `keys`.
-fn retire<S: State>(
-    context: &mut ApplyContext<'_, S>,
+fn retire(
+    context: &mut ApplyContext<'_>,
     keys: &mut [MachineKeyState],
     replaced: &[KeyId],
     successor: KeyId,
@@ -367,8 +360,8 @@ fn retire<S: State>(
 }
 
 /// The time since which a rotation is due, computed from the computer's current keys.
-pub(crate) fn rotation_due_since<S: State>(
-    context: &ApplyContext<'_, S>,
+pub(crate) fn rotation_due_since(
+    context: &ApplyContext<'_>,
     machine: &MachineRecord,
 ) -> Result<Option<Timestamp>, StateError> {
     Ok(earliest_due(machine, &keys_of(context.state, machine)?))

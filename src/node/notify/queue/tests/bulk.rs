@@ -8,7 +8,7 @@ use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::compliance::ExemptionRuling;
 use strongroom_domain::latest::{AddedEvent, Event};
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::state::State as _;
+use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::ONLY_ROW;

@@ -99,8 +99,8 @@ impl Disk {
     /// All changes, page by page: that of the CA, those of each state, then those of cut-off entries and the journal.
     pub fn changes(&self) -> impl Iterator<Item = Result<Vec<LostChange>, NodeError>> {
         let Self { remains, .. } = self;
-        let of_states =
-            ChangeReader::all(&remains.state).chain(remains.other_states().flat_map(ChangeReader::all));
+        let of_others = remains.other_states().flat_map(|state| ChangeReader::all(state));
+        let of_states = ChangeReader::all(&remains.state).chain(of_others);
         let pages = of_states.map(|page| Ok(page?)).chain([Ok(remains.changes.clone())]);
         [self.change_of_authority()].into_iter().chain(pages)
     }
@@ -122,7 +122,7 @@ impl Disk {
 }
 
 /// The keys of `rows` in the order of ids, page by page. It ends after an error.
-pub(super) fn pages<R: Rows>(rows: &R) -> impl Iterator<Item = Result<Vec<KeyRecord>, StateError>> {
+pub(super) fn pages(rows: &dyn Rows) -> impl Iterator<Item = Result<Vec<KeyRecord>, StateError>> {
     let mut next = Some(None);
     std::iter::from_fn(move || match lookup::keys_after(rows, next.take()?, PAGE) {
         Ok(page) => {

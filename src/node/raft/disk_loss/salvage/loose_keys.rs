@@ -11,7 +11,7 @@ use strongroom_domain::apply::{missing, salvaged};
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::keys::{KeyRecord, MachineKey};
-use strongroom_domain::state::{State as _, StateError};
+use strongroom_domain::state::{StateError, StateExt as _};
 use strongroom_store::remains::Remains;
 use strongroom_values::ids::KeyId;
 use strongroom_values::sealed::{Fingerprint, package_bytes};

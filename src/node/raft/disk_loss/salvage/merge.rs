@@ -222,9 +222,9 @@ impl Consensus {
             let (mut trial, next) = (Transaction::over(view), LogPosition { index: last.index + 1, ..last });
             // During an upgrade, this tells which changes must wait for its end.
             if lookup::feature_level(&trial)? < FeatureLevel::VERSION_0_3 {
-                trial.apply(&raise, next)?;
+                raise.apply(&mut trial, next)?;
             }
-            match trial.apply(&command, next)?.reply {
+            match command.apply(&mut trial, next)?.reply {
                 Reply::Salvaged(outcomes) => Ok(outcomes),
                 other => Err(unexpected(other)),
             }

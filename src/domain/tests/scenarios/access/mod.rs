@@ -1,0 +1,340 @@
+//! Who gets which key, as laptops change hands. Every test asks self-service, the role `helpdesk` and the search, which
+//! must agree.
+
+mod agents;
+mod assignments;
+mod computers;
+mod control;
+mod corrections;
+mod credentials;
+mod devices;
+mod freed_names;
+mod losing;
+mod lost_changes;
+mod lost_cluster_changes;
+mod lost_renames;
+mod lost_users;
+mod modes;
+mod moved_reveals;
+mod names;
+mod oracle;
+mod oracle_of_imports;
+mod people;
+mod reactivation;
+mod releases;
+mod repeats;
+mod requirements;
+mod salvage;
+mod scopes;
+mod search;
+mod spelling;
+mod stories;
+mod undone_releases;
+
+use std::sync::Arc;
+
+use strongroom_values::ids::{
+    DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
+};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::tally::DAY_MS;
+use uuid::Uuid;
+
+use super::census::Follower;
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::changes::{AccessAction, MachineChange};
+use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
+use strongroom_domain::access::credentials::source::{Source, Subject};
+use strongroom_domain::access::disclosure::tallies::RevealTally;
+use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge};
+use strongroom_domain::access::names::{domain_by, sealed_for};
+use strongroom_domain::command::{
+    Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy,
+};
+use strongroom_domain::keys::rotation::keys_of;
+use strongroom_domain::machines::reported::MachineReport;
+use strongroom_domain::reports::kept::KeptCensus;
+use strongroom_domain::reports::lookup::{self, Query};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::testing::{TestReplica, command, escrow, identity};
+
+const ADA: &str = r"CORP\ada";
+const BEN: &str = r"CORP\ben";
+const THIEF: &str = r"CORP\thief";
+
+/// A cluster with a clock. Each command takes a second.
+struct Fleet {
+    replica: TestReplica,
+    now: Timestamp,
+}
+
+/// A caller with its credential.
+#[derive(Debug, Clone)]
+struct Caller(Identity, Source);
+
+fn caller(role: Role, name: &str) -> Caller {
+    Caller(identity(role, name), Source { node: 1, address: "192.0.2.7".to_owned() })
+}
+
+/// An agent whose certificate was issued by hand.
+fn named(machine: &str) -> Caller {
+    caller(Role::Agent, machine)
+}
+
+/// An agent that chose its own name, and has key pair number `pair`.
+fn self_named(machine: &str, pair: u8) -> Caller {
+    let Caller(identity, source) = named(machine);
+    Caller(identity, source.with_device(DeviceId::of(&[pair; 32])))
+}
+
+fn key_id(number: u128) -> KeyId {
+    KeyId(Uuid::from_u128(number))
+}
+
+fn user(name: &str) -> UserName {
+    name.parse().unwrap()
+}
+
+fn id(name: &str) -> MachineId {
+    name.parse().unwrap()
+}
+
+impl Caller {
+    /// The machine in its certificate.
+    fn machine(&self) -> &str {
+        &self.0.name
+    }
+}
+
+impl Fleet {
+    fn new() -> Self {
+        Self::at_level(FeatureLevel::SUPPORTED)
+    }
+
+    fn at_level(level: FeatureLevel) -> Self {
+        Self { replica: TestReplica::new(level), now: Timestamp(2_000 * DAY_MS) }
+    }
+
+    fn census(&self) -> Arc<KeptCensus> {
+        Follower::default().follow(&self.replica.state, self.now)
+    }
+
+    fn wait(&mut self, days: u64) {
+        self.now.0 += days * DAY_MS;
+    }
+
+    fn days_ago(&self, days: u64) -> Timestamp {
+        Timestamp(self.now.0 - days * DAY_MS)
+    }
+
+    fn command(&mut self, Caller(by, source): &Caller, action: Action) -> Command {
+        (self.replica.index, self.now.0) = (self.replica.index + 1, self.now.0 + 1_000);
+        Command {
+            at: self.now,
+            by: by.clone(),
+            source: source.clone().into(),
+            ..command(self.replica.index.into(), Role::Node, action)
+        }
+    }
+
+    fn try_to(&mut self, by: &Caller, action: Action) -> Reply {
+        let command = self.command(by, action);
+        self.replica.again(&command)
+    }
+
+    #[track_caller]
+    fn run(&mut self, by: &Caller, action: Action) -> Reply {
+        let reply = self.try_to(by, action);
+        assert!(
+            !format!("{reply:?}").contains("Refused") && !matches!(reply, Reply::OldDataKey { .. }),
+            "{reply:?}"
+        );
+        reply
+    }
+
+    /// Key `number`, sealed as a node would for the machine that `name` means.
+    fn key(&self, name: &str, domain: &str, number: u128, owner: Option<&str>) -> Escrow {
+        let machine = sealed_for(&self.replica.state, &id(name), domain).unwrap();
+        Escrow { machine, user: owner.map(user), ..escrow(number) }
+    }
+
+    #[track_caller]
+    fn escrow(&mut self, by: &Caller, number: u128, owner: Option<&str>) {
+        let key = self.key(by.machine(), domain_by(&by.0, ""), number, owner);
+        self.run(by, Action::Escrow(key));
+    }
+
+    #[track_caller]
+    fn confirm(&mut self, by: &Caller, number: u128) {
+        let machine = lookup::key(&self.replica.state, key_id(number)).unwrap().unwrap().machine;
+        self.run(by, Action::ConfirmKey(ConfirmKey { machine, key_id: key_id(number) }));
+    }
+
+    #[track_caller]
+    fn rotate(&mut self, by: &Caller, number: u128) {
+        self.run(by, Action::EscrowPending(self.key(by.machine(), "", number, None)));
+        self.confirm(by, number);
+    }
+
+    /// A report in which `C:` has `keys`.
+    fn document(&self, machine: &str, users: &[&str], keys: &[u128]) -> MachineReport {
+        let document = serde_json::json!({
+            "machine": machine, "at": Timestamp(self.now.0 + 1_000).to_string(), "users": users,
+            "policy": {"enforcement": "enforced"},
+            "volumes": [{"volume": "C:", "kind": "os", "protection": "on", "conversion": "encrypted",
+                "recovery_keys": keys.iter().map(|number| key_id(*number)).collect::<Vec<_>>()}],
+        });
+        MachineReport::from_json(&document.to_string()).unwrap()
+    }
+
+    #[track_caller]
+    fn report(&mut self, by: &Caller, users: &[&str], keys: &[u128]) {
+        self.run(by, Action::ReportCompliance(vec![self.document(by.machine(), users, keys)]));
+    }
+
+    /// One file of keys. Each row has a key, perhaps a user, and perhaps a date.
+    #[track_caller]
+    fn import(&mut self, machine: &str, rows: &[(u128, Option<&str>, Option<Timestamp>)]) {
+        let row = |&(number, owner, made_at): &(u128, Option<&str>, Option<Timestamp>)| ImportedKey {
+            request: RequestId(Uuid::from_u128(number << 64 | u128::from(self.replica.index))),
+            escrow: self.key(machine, "", number, owner),
+            domain: String::new(),
+            made_at,
+        };
+        self.run(&caller(Role::Importer, "import"), Action::ImportKeys(rows.iter().map(row).collect()));
+    }
+
+    /// One file of machines.
+    #[track_caller]
+    fn import_users(&mut self, machine: &str, users: &[&str]) {
+        let users = users.iter().copied().map(user).collect();
+        let row = ImportedMachine { machine: id(machine), description: Description::default(), users };
+        self.run(&caller(Role::Importer, "import"), Action::ImportMachines(vec![row]));
+    }
+
+    fn try_as_officer(&mut self, action: AccessAction) -> Reply {
+        self.try_to(&caller(Role::Officer, "olga"), Action::Access(action))
+    }
+
+    #[track_caller]
+    fn change(&mut self, machine: &str, change: MachineChange) {
+        assert_eq!(self.try_as_officer(AccessAction::Change(id(machine), change)), Reply::AccessChanged);
+    }
+
+    #[track_caller]
+    fn set_policy(&mut self, policy: &str) {
+        let replaces = lookup::policy_version(&self.replica.state).unwrap();
+        self.run(
+            &caller(Role::Officer, "olga"),
+            Action::SetPolicy(SetPolicy { policy: policy.to_owned(), replaces }),
+        );
+    }
+
+    /// Enrols key pair number `pair` with a new enrolment key. The error is the refusal.
+    fn enrol(&mut self, scope: EnrolmentScope, machine: &str, pair: u8) -> Result<Caller, String> {
+        let key = EnrolmentKeyId(Uuid::from_u128(self.replica.index.into()));
+        let create = EnrolmentAction::CreateKey { id: key, scope, devices: 1, days: 7 };
+        self.run(&caller(Role::Officer, "olga"), Action::Enrolment(create));
+        let enrol =
+            EnrolmentAction::Enrol { enrolment_key: key, machine: id(machine), public_key: [pair; 32] };
+        match self.try_to(&named("holder"), Action::Enrolment(enrol)) {
+            Reply::Refused(refusal) => Err(refusal.to_string()),
+            _ => Ok(self_named(machine, pair)),
+        }
+    }
+
+    /// Whether the account `subject` may sign in with the first of `names`. The others are in further claims.
+    fn signs_in(&mut self, subject: &str, names: &[&str]) -> bool {
+        let Caller(by, source) = caller(Role::SelfService, &format!("corp/{}", user(names[0]).name()));
+        let by =
+            Caller(by, source.with_subject(&Subject::new("https://login.corp.example", subject).unwrap()));
+        let action = AccessAction::SignIn(user(names[0]), names[1..].iter().copied().map(user).collect());
+        self.try_to(&by, Action::Access(action)) == Reply::AccessChanged
+    }
+
+    fn decide(&self, by: &Identity, named: Option<&UserName>, number: u128) -> Disclosure {
+        let (state, none) = (&self.replica.state, RevealTally::none(None));
+        let (policy, level) = (&lookup::policy(state).unwrap(), lookup::feature_level(state).unwrap());
+        let grounds = RevealGrounds {
+            policy,
+            members: Default::default(),
+            person: none.clone(),
+            cluster: none,
+            always_approve: false,
+            level,
+        };
+        let asked = RevealRequest { by, key_id: key_id(number), user: named, reason: "x", at: self.now };
+        judge(state, &grounds, &asked).unwrap().0
+    }
+
+    /// Those of `keys` that `name` gets, at once or with an approval.
+    #[track_caller]
+    fn keys_for(&self, name: &str, keys: impl IntoIterator<Item = u128>) -> Vec<u128> {
+        let (state, asked) = (&self.replica.state, user(name));
+        let own = identity(Role::SelfService, &format!("{}/{}", asked.domain(), asked.name()));
+        let query = Query {
+            user: Some(asked.clone()),
+            domains: lookup::policy(state).unwrap().domains,
+            ..Query::default()
+        };
+        let found = lookup::find_at(state, &query, self.now).unwrap().keys;
+        let gets = |number: &u128| {
+            let is_found = found.iter().any(|found| found.key.id == key_id(*number));
+            for decision in [
+                self.decide(&own, None, *number),
+                self.decide(&identity(Role::Helpdesk, "desk"), Some(&asked), *number),
+            ] {
+                assert_eq!(
+                    !matches!(decision, Disclosure::Denied { .. }),
+                    is_found,
+                    "{name}, key {number}: {decision:?}"
+                );
+            }
+            is_found
+        };
+        keys.into_iter().filter(gets).collect()
+    }
+
+    /// Those of the keys 1 to 9 that `name` gets.
+    #[track_caller]
+    fn gets(&self, name: &str) -> Vec<u128> {
+        self.keys_for(name, 1..10)
+    }
+
+    fn needs_approval(&self, number: u128) -> bool {
+        matches!(
+            self.decide(&identity(Role::HelpdeskAdvanced, "lead"), None, number),
+            Disclosure::NeedsApproval { .. }
+        )
+    }
+
+    fn state_of(&self, number: u128) -> KeyState {
+        lookup::key(&self.replica.state, key_id(number)).unwrap().unwrap().state
+    }
+
+    fn access(&self, machine: &str) -> MachineAccess {
+        let record = lookup::machine(&self.replica.state, &id(machine)).unwrap().unwrap();
+        MachineAccess::read(&self.replica.state, &record, self.now).unwrap()
+    }
+
+    /// The keys of the finding `key-not-proved`.
+    fn unproved(&self, machine: &str) -> Vec<u128> {
+        let record = lookup::machine(&self.replica.state, &id(machine)).unwrap().unwrap();
+        let keys = keys_of(&self.replica.state, &record).unwrap();
+        self.access(machine).unproved_keys(&keys).iter().map(|key| key.id.0.as_u128()).collect()
+    }
+
+    /// Each assignment as `user source`, with the cause of its end.
+    fn assignments(&self, machine: &str) -> Vec<String> {
+        let all = self.access(machine).assignments.into_iter();
+        let end = |cause: Option<_>| cause.map(|(_, cause)| format!(" {cause}")).unwrap_or_default();
+        all.map(|own| format!("{} {}{}", own.user.name(), own.source.kind(), end(own.end))).collect()
+    }
+}
+
+fn reveal(number: u128) -> Action {
+    Action::Reveal(Reveal { key_id: key_id(number), user: None, reason: "x".to_owned() })
+}
+
+const NOTHING: [u128; 0] = [];
