@@ -6,12 +6,14 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_domain::access::records::key_past::KeyPast;
 use strongroom_domain::apply::unapplied::disputed;
 use strongroom_domain::apply::{missing, salvaged};
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::keys::{KeyRecord, MachineKey};
-use strongroom_domain::state::{StateError, StateExt as _};
+use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::{State, StateError, StateExt as _};
 use strongroom_store::remains::Remains;
 use strongroom_values::ids::KeyId;
 use strongroom_values::sealed::{Fingerprint, package_bytes};
@@ -40,8 +42,7 @@ impl LooseKeys {
     pub fn collect(remains: &mut Remains, keyrings: &Keyrings) -> Result<Self, StateError> {
         let mut loose_keys = Self::default();
         for (found_in, key) in doubtful(remains)? {
-            remains.state.delete::<KeyRecord>(&key.id.row_key());
-            remains.state.delete::<MachineKey>(&MachineKey::row_key(&key.machine, key.id));
+            take_out(&mut remains.state, &key)?;
             loose_keys.add(found_in, alone(key));
         }
         let rows = std::mem::take(&mut remains.fragments.keys);
@@ -176,7 +177,46 @@ fn doubtful(remains: &Remains) -> Result<Vec<(FoundIn, KeyRecord)>, StateError> 
     Ok(keys)
 }
 
+/// Removes `key` from the state of a disk. Its past stays there, or the key would reach the cluster without its need for approval.
+fn take_out(state: &mut dyn State, key: &KeyRecord) -> Result<(), StateError> {
+    let row_key = key.id.row_key();
+    let past = KeyPast::read(state, &row_key)?;
+    state.delete::<KeyRecord>(&row_key);
+    state.delete::<MachineKey>(&MachineKey::row_key(&key.machine, key.id));
+    if let Some(past) = past {
+        past.put(state, &row_key);
+    }
+    Ok(())
+}
+
 /// A key without history and users.
 fn alone(key: KeyRecord) -> SalvagedKey {
     SalvagedKey { key, history: None, seen: Vec::new(), instead_of: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_domain::command::Action;
+    use strongroom_domain::salvage::{Change, needs_of};
+    use strongroom_domain::state::features::FeatureLevel;
+    use strongroom_domain::testing::{TestReplica, escrow};
+    use strongroom_values::ids::Role;
+
+    use super::*;
+
+    #[test]
+    fn a_doubtful_key_of_a_lost_computer_still_needs_an_approval() {
+        let mut replica = TestReplica::new(FeatureLevel::SUPPORTED);
+        replica.apply(Role::Importer, Action::Escrow(escrow(1)));
+        let state = &mut replica.state;
+        let key: KeyRecord = state.all().unwrap().remove(0);
+        KeyPast { was_lost: true, ..KeyPast::default() }.put(state, &key.id.row_key());
+
+        take_out(state, &key).unwrap();
+        assert_eq!(state.all::<KeyRecord>().unwrap(), []);
+        let needs = needs_of(state, [&key]).unwrap();
+        assert!(
+            matches!(&needs[..], [need] if matches!(&need.change, Change::KeyGuarded { past, .. } if past.was_lost))
+        );
+    }
 }
