@@ -113,10 +113,11 @@ pub fn at_rest(pc: &Pc, policy: Policy) -> Vec<(bool, Vec<u32>, bool)> {
 }
 
 fn at_every_step(mishap: Mishap) {
-    let mut lives = 0;
-    for ((name, disks), policy) in
-        computers().iter().flat_map(|computer| POLICIES.map(|policy| (computer, policy)))
-    {
+    let (computers, mut lives) = (computers(), 0);
+    let pairs = computers.iter().flat_map(|computer| POLICIES.map(|policy| (computer, policy)));
+    // CI tries every pair. Every fifth one still has each computer, and all policies but one.
+    let stride = if cfg!(thorough) { 1 } else { 5 };
+    for ((name, disks), policy) in pairs.step_by(stride) {
         println!("{name}, under {}", policy.0);
         let usual = life(disks, policy, None).expect("no mishap is left");
         assert!(usual[0].0 || ["none", "escrow only"].contains(&policy.0), "the system volume is protected");
@@ -125,7 +126,7 @@ fn at_every_step(mishap: Mishap) {
             lives += 1;
         }
     }
-    assert!(lives > 400, "{lives}");
+    assert!(lives * stride > 400, "{lives}");
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! How assignments begin and end.
 
-use super::*;
 use strongroom_domain::access::records::usage::PEOPLE_MAX;
 use strongroom_domain::command::Contact;
 use strongroom_domain::command::filing::Correction;
+
+use super::*;
 
 /// `PC-1` with key 1, which Ada uses.
 fn adas_laptop() -> (Fleet, Caller) {
@@ -241,6 +242,7 @@ fn only_an_officer_changes_assignments_and_a_retry_leaves_one_record() {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn a_device_with_many_users_pushes_nobody_else_out() {
     let (mut fleet, _) = adas_laptop();
     for number in 0..PEOPLE_MAX + 10 {

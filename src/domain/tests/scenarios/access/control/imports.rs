@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-use strongroom_values::deposit::{Renaming, RowNotes};
-
-use super::*;
 use strongroom_domain::access::approvals::USER_CHANGES_PER_DAY;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::command::EscrowAnswer;
+use strongroom_values::deposit::{Renaming, RowNotes};
+
+use super::*;
 
 pub(super) fn importer() -> Staff {
     staff(Role::Importer, "ann")
@@ -393,6 +393,7 @@ fn false_earlier_owners_close_many_keys_only_with_a_second_person() {
 }
 
 #[test]
+#[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn an_import_renames_many_machines_only_with_a_second_person() {
     let (mut fleet, _) = with_keys();
     fleet.wait(1);

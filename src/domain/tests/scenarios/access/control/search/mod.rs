@@ -4,18 +4,18 @@ mod draw;
 
 use std::collections::BTreeSet;
 
-use strongroom_values::sealed::Fingerprint;
-
-use super::not_drawn::NOT_DRAWN;
-use super::*;
-use crate::company::dice::Dice;
-use crate::search::{affordable, has_all_seeds, seeds};
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::command::BackupAction;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::salvage::Change;
 use strongroom_domain::testing::{node, variants_of};
+use strongroom_values::sealed::Fingerprint;
+
+use super::not_drawn::NOT_DRAWN;
+use super::*;
+use crate::company::dice::Dice;
+use crate::search::{has_all_seeds, seeds};
 
 const STEPS: usize = 150;
 const PER_DAY: usize = 3;
@@ -168,7 +168,7 @@ impl Search {
 /// Returns the words of all steps.
 fn search() -> BTreeSet<String> {
     let mut words = BTreeSet::new();
-    for seed in seeds("two-people", 0..affordable(16)) {
+    for seed in seeds("two-people", 0..if has_all_seeds() { 16 } else { 1 }) {
         let seed = seed.number;
         let (mut search, mut story) = (Search::new(seed), Vec::new());
         for _ in 0..STEPS {
