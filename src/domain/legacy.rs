@@ -8,8 +8,8 @@
 //! - **A single step differed or did not exist.** The test stands at that step, because an old body would copy much.
 //!   To read today's rule, take the test as false.
 //!
-//! Old bodies call today's helpers wherever the levels agree. `tests/levels.rs` and `tests/pinned` replay every released
-//! level, and fail if a change to such a helper alters a result. Then add a rule here, and keep the old behaviour under it.
+//! Old bodies call today's helpers wherever the levels agree. `tests/levels.rs` and `tests/pinned` replay the levels up
+//! to 14, and fail if a change to such a helper alters a result. Then add a rule here, and keep the old behaviour under it.
 
 use crate::state::features::{self, FeatureLevel};
 use crate::state::{Rows, StateError};

@@ -110,7 +110,6 @@ mod tests {
     use strongroom_domain::reports::MachineFilter;
     use strongroom_domain::reports::census::LineOrder;
     use strongroom_domain::reports::kept::CensusKeeper;
-
     use strongroom_domain::state::StateExt as _;
     use strongroom_domain::state::memory::Memory;
     use strongroom_values::ids::{LogPosition, Timestamp};

@@ -138,6 +138,7 @@ pub mod watermark;
 
 use std::io;
 use std::path::{Path, PathBuf};
+
 use strongroom_domain::state::StateError;
 
 /// A failure of this node's storage: of its disk or of this program, never of a caller.

@@ -319,12 +319,12 @@ impl State for Transaction {
 
 #[cfg(test)]
 mod tests {
-    use crate::format;
     use strongroom_domain::cluster::DepartedNode;
     use strongroom_domain::state::StateExt as _;
     use strongroom_values::ids::Timestamp;
 
     use super::*;
+    use crate::format;
     use crate::shared::{OpenDatabase, SharedState};
 
     fn departed(id: u64, at: u64) -> DepartedNode {

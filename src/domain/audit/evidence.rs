@@ -218,7 +218,6 @@ impl HeldExemption {
 mod tests {
     use super::*;
     use crate::audit::tests::{chain, every_event};
-
     use crate::state::StateExt as _;
     use crate::state::memory::Memory;
 

@@ -107,7 +107,6 @@ mod tests {
     use crate::access::credentials::source::Source;
     use crate::audit::{AuditRecord, Heads};
     use crate::compliance::ExemptionRequest;
-
     use crate::state::StateExt as _;
     use crate::state::memory::Memory;
     use crate::testing::identity;

@@ -177,6 +177,7 @@ impl<S: DerefMut<Target: State>> State for Cached<S> {
     }
 
     fn remove(&mut self, table: Table, key: &[u8]) {
+        debug_assert!(self.inner.cache().is_none(), "the inner cache would miss this removal");
         self.inner.remove(table, key);
     }
 }

@@ -3,13 +3,13 @@
 use std::ops::{Bound, RangeBounds};
 
 use bytes::{Buf as _, Bytes};
+use strongroom_domain::state::{Rows, StateError, Table};
 
 use super::SnapshotFile;
 use super::file::damaged;
 use crate::StoreError;
 use crate::database::ShortKey;
 use crate::view::{PrefixRange, short_key};
-use strongroom_domain::state::{Rows, StateError, Table};
 
 /// Bytes of rows from one key of the index to the next. The index takes some 3 MiB for each GiB of the file.
 const BLOCK_BYTES: usize = 32 * 1024;

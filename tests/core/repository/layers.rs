@@ -169,6 +169,16 @@ fn the_decision_and_the_computer_read_no_row() {
     }
 }
 
+/// Those bytes would include the rows that the scope of a desk hides.
+#[test]
+fn no_rule_and_no_service_reads_the_bytes_of_a_table() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    for file in ["domain", "node"].into_iter().flat_map(|name| files(source.join(name))) {
+        let code: String = code_of(std::slice::from_ref(&file)).split_whitespace().collect();
+        assert!(!code.contains(".value(Table::") && !code.contains(".values(Table::"), "{}", file.display());
+    }
+}
+
 #[test]
 fn lists_of_imports_are_taken_apart() {
     let source =

@@ -96,7 +96,7 @@ impl<'de, R: Deserialize<'de>, F: DeserializeOwned> Deserialize<'de> for WithFie
 /// A stored [`Grown`] whose added variant is not decoded yet, for a reader that skips most of them.
 #[derive(Clone)]
 pub(crate) enum Undecoded<R, A> {
-    /// A released variant, or any variant that was read from JSON.
+    /// A released variant.
     Decoded(Grown<R, A>),
     /// The MessagePack of an added variant.
     Added(ByteBuf),
@@ -130,9 +130,6 @@ impl<R: Serialize, A: Serialize> Serialize for Undecoded<R, A> {
 
 impl<'de, R: Deserialize<'de>, A: DeserializeOwned> Deserialize<'de> for Undecoded<R, A> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        if deserializer.is_human_readable() {
-            return Grown::deserialize(deserializer).map(Self::Decoded);
-        }
         Ok(match ADDED.read(deserializer)? {
             Grown::Released(released) => Self::Decoded(Grown::Released(released)),
             Grown::Added(bytes) => Self::Added(bytes),

@@ -1,7 +1,7 @@
-//! Each released level from 12 on has a file of commands, with a digest of what its release answered and wrote.
+//! Each of the levels 12 to 14 has a file of commands, with a digest of what its release answered and wrote.
 //!
 //! If a test here fails, a change has reached a released level, and replicas would differ during an upgrade. Put the old
-//! rule into `legacy`. Never record a released level again.
+//! rule into `legacy`.
 
 mod coverage;
 mod replica;

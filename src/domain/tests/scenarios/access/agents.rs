@@ -1,9 +1,5 @@
 //! What agents say of their own work, and the recoveries that may be their fault.
 
-use strongroom_values::ids::{JournalPlace, LogPosition};
-use strongroom_values::tally::HOUR_MS;
-
-use super::*;
 use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::journal::JournalEntry;
 use strongroom_domain::audit::journal::degraded::{PendingEntries, Situation, judge_reveal};
@@ -14,6 +10,10 @@ use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
+use strongroom_values::ids::{JournalPlace, LogPosition};
+use strongroom_values::tally::HOUR_MS;
+
+use super::*;
 
 const UNUSUAL: &str = "unusual-recovery";
 

@@ -1,9 +1,9 @@
 //! Devices that enrol with a computer certificate.
 
+use strongroom_domain::access::credentials::enrolment::is_enrolled;
 use strongroom_values::certificates::ComputerCertificate;
 
 use super::*;
-use strongroom_domain::access::credentials::enrolment::is_enrolled;
 
 const PC: &str = "pc-1.corp.example";
 

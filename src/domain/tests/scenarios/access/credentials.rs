@@ -1,8 +1,5 @@
 //! Typed credentials and denials, and the step from level 12 to 13.
 
-use strongroom_values::ids::LogPosition;
-
-use super::*;
 use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::AuditRecord;
@@ -11,6 +8,9 @@ use strongroom_domain::latest::{Answer, AuditFields, Credential, Denial, StoredC
 use strongroom_domain::state::encoding::{decode, encode};
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::testing::reveal;
+use strongroom_values::ids::LogPosition;
+
+use super::*;
 
 const OLD: FeatureLevel = FeatureLevel::VERSION_0_2;
 const NEW: FeatureLevel = FeatureLevel::VERSION_0_3;

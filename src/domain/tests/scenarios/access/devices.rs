@@ -1,9 +1,10 @@
 //! Devices that chose their own names.
 
-use super::*;
 use strongroom_domain::access::records::devices::{DEVICES_MAX, TrustLevel};
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::features::FeatureLevelRecord;
+
+use super::*;
 
 /// `PC-1`, imported with key 1 and its owner Ada.
 fn imported() -> Fleet {

@@ -1,8 +1,5 @@
 //! Helpers that make a fleet lose a part of its history, and salvage it.
 
-use strongroom_values::ids::LogPosition;
-
-use super::*;
 use strongroom_domain::access::credentials::enrolment::is_enrolled;
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
 use strongroom_domain::command::filing::{Correction, Filing};
@@ -11,6 +8,9 @@ use strongroom_domain::latest::AddedAction;
 use strongroom_domain::salvage::{ChangeReader, LostChange, Revealers};
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
+use strongroom_values::ids::LogPosition;
+
+use super::*;
 
 pub(super) fn changes_of(state: &Memory) -> Vec<LostChange> {
     let changes = ChangeReader::all(state).flat_map(Result::unwrap);

@@ -1,13 +1,14 @@
 //! Endings and enrolments that come back to a cluster which has lost them.
 
-use super::losing::*;
-use super::*;
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
 use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::command::filing::Correction;
 use strongroom_domain::latest::AddedEvent;
 use strongroom_domain::salvage::Change;
 use strongroom_domain::state::growth::Grown;
+
+use super::losing::*;
+use super::*;
 
 #[test]
 fn a_revoked_person_stays_revoked_and_nobody_gains_a_role() {

@@ -1,11 +1,5 @@
 //! Policies, lists, sign-outs and reveals that come back to a cluster, and the bounds on what old nodes hand over.
 
-use strongroom_values::certificates::{ListHeading, ListVersion, list_digest};
-use strongroom_values::ids::LogPosition;
-use strongroom_values::sealed::Fingerprint;
-
-use super::losing::*;
-use super::*;
 use strongroom_domain::access::records::key_past::KeyPast;
 use strongroom_domain::command::filing::Correction;
 use strongroom_domain::command::{SalvageOutcome, SalvagedKey};
@@ -18,6 +12,12 @@ use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::day;
+use strongroom_values::certificates::{ListHeading, ListVersion, list_digest};
+use strongroom_values::ids::LogPosition;
+use strongroom_values::sealed::Fingerprint;
+
+use super::losing::*;
+use super::*;
 
 #[test]
 fn a_refused_command_gives_no_change_and_no_old_node_closes_the_help_desk() {

@@ -1,13 +1,13 @@
 //! A salvage after a lost rename or merge. Endings must find their computer, and two computers of one name must stay apart.
 
+use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::salvage::Change;
 use strongroom_values::deposit::{Renaming, RowNotes};
 
 use super::lost_users::{LEVEL, salvaged};
 use super::undone_releases::Step::*;
 use super::undone_releases::follow;
 use super::*;
-use strongroom_domain::command::filing::{Correction, Filing};
-use strongroom_domain::salvage::Change;
 
 #[test]
 fn a_removal_a_release_and_a_retirement_hold_although_the_user_and_a_rename_are_lost_too() {

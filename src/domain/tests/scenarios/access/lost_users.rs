@@ -1,16 +1,16 @@
 //! A salvage of users whom the backup lacks. What would have kept them from a key without the loss must still do so.
 
 use proptest::prelude::*;
-
-use super::releases::LEVELS;
-use super::undone_releases::Step::{self, *};
-use super::undone_releases::{UPN, beginning, check_stays_out, follow, steps};
-use super::*;
 use strongroom_domain::access::records::releases::may_return;
 use strongroom_domain::access::records::usage::Usage;
 use strongroom_domain::command::filing::Correction;
 use strongroom_domain::salvage::{CHANGE_MAX_BYTES, HandedOver};
 use strongroom_domain::state::growth::AddedRow as _;
+
+use super::releases::LEVELS;
+use super::undone_releases::Step::{self, *};
+use super::undone_releases::{UPN, beginning, check_stays_out, follow, steps};
+use super::*;
 
 pub(super) const LEVEL: FeatureLevel = FeatureLevel::SUPPORTED;
 

@@ -33,15 +33,6 @@ mod undone_releases;
 
 use std::sync::Arc;
 
-use strongroom_values::ids::{
-    DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
-};
-use strongroom_values::inventory::{Description, ImportedMachine};
-use strongroom_values::key_state::KeyState;
-use strongroom_values::tally::DAY_MS;
-use uuid::Uuid;
-
-use super::census::Follower;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
@@ -58,6 +49,15 @@ use strongroom_domain::reports::kept::KeptCensus;
 use strongroom_domain::reports::lookup::{self, Query};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity};
+use strongroom_values::ids::{
+    DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
+};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::tally::DAY_MS;
+use uuid::Uuid;
+
+use super::census::Follower;
 
 const ADA: &str = r"CORP\ada";
 const BEN: &str = r"CORP\ben";

@@ -1,14 +1,14 @@
 //! The mode of each computer's agent, and the computers that wait for their OU.
 
+use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::latest::{self, AgentMode, ModeDecision, ModeSubject};
+use strongroom_domain::machines::reported::Code;
+use strongroom_domain::reports::Bundle;
 use strongroom_values::words::{
     Cipher, Conversion, FindingKind, MachineType, Protection, Protector, ReasonKind, Status,
 };
 
 use super::*;
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::latest::{self, AgentMode, ModeDecision, ModeSubject};
-use strongroom_domain::machines::reported::Code;
-use strongroom_domain::reports::Bundle;
 
 const GROUPS: &str =
     r#"{"groups": {"kiosks": ["corp.example/Kiosks"], "pilot": ["PILOT-*"], "lab": ["*-LAB"]}}"#;

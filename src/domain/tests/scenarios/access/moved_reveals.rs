@@ -1,9 +1,5 @@
 //! A reveal stays in the reports of every machine that its key has belonged to.
 
-use strongroom_trail::line::LINE_MAX_BYTES;
-use strongroom_values::limits::USERS_MAX;
-
-use super::*;
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::kind::EventKind;
@@ -12,6 +8,10 @@ use strongroom_domain::command::filing::Correction;
 use strongroom_domain::latest::AddedEvent;
 use strongroom_domain::reports::{AuditedRequest, RecoveryFilter};
 use strongroom_domain::state::growth::Grown;
+use strongroom_trail::line::LINE_MAX_BYTES;
+use strongroom_values::limits::USERS_MAX;
+
+use super::*;
 
 /// Key 1 is on `CEO-1`, and key 2 on `OWN-PC`. `OTHER` never has either.
 fn company() -> Fleet {

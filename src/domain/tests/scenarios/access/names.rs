@@ -1,8 +1,9 @@
 //! Names and serial numbers of machines, and the patterns that match them.
 
-use super::*;
 use strongroom_domain::access::names::{find_by_name, resolve};
 use strongroom_domain::access::records::labels::{MachineLabel, NAMES_MAX};
+
+use super::*;
 
 impl Fleet {
     /// Stores a label, and returns the machine that an importer means by it.

@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
+use strongroom_domain::command::filing::Correction;
 
 use super::*;
-use strongroom_domain::command::filing::Correction;
 
 const PEOPLE: [[&str; 2]; 3] =
     [[ADA, "ada@corp.example"], [BEN, "ben@corp.example"], [r"CORP\cy", "cy@corp.example"]];

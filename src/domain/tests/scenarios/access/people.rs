@@ -1,9 +1,10 @@
 //! Accounts at the identity provider, and the names of a person.
 
-use super::*;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::audit::{AuditRecord, line};
 use strongroom_domain::command::ImportOutcome;
+
+use super::*;
 
 const UPN: &str = "ada@corp.example";
 const SID: &str = "S-1-5-21-1-2-3-1001";

@@ -1,7 +1,8 @@
 //! The next holder of a name, on a machine where the leaver's assignment had ended before the release.
 
-use super::*;
 use strongroom_domain::command::filing::{Correction, Filing};
+
+use super::*;
 
 const UPN: &str = "ada@corp.example";
 pub(super) const LEVELS: [FeatureLevel; 2] = [FeatureLevel::VERSION_0_2, FeatureLevel::SUPPORTED];

@@ -1,8 +1,5 @@
 //! How long a reveal may be repeated without a new record, with a quorum and without.
 
-use strongroom_values::ids::{JournalPlace, LogPosition};
-
-use super::*;
 use strongroom_domain::access::approvals::reveal::DecideApproval;
 use strongroom_domain::access::disclosure::REPEAT_MAX_MS;
 use strongroom_domain::audit::journal::JournalEntry;
@@ -10,6 +7,9 @@ use strongroom_domain::audit::journal::degraded::{DegradedOutcome, PendingEntrie
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::BackupAction;
 use strongroom_domain::state::growth::Grown;
+use strongroom_values::ids::{JournalPlace, LogPosition};
+
+use super::*;
 
 /// What happens between a reveal and its repetition, and whether it is then the same one.
 type Interlude = (fn(&mut Fleet), bool);

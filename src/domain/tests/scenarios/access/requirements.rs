@@ -1,17 +1,17 @@
 //! What the compliance policy demands of each machine, and the verdicts that follow from it.
 
-use strongroom_values::requirements::{MayChange, Requirements};
-use strongroom_values::words::{
-    Cipher, Conversion, Enforcement, FindingKind, Protection, Protector, Status, TpmState, VolumeKind,
-};
-
-use super::*;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::latest;
 use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::reports::census::{Census, MachineLine};
 use strongroom_domain::reports::{Bundle, MachineQuery};
+use strongroom_values::requirements::{MayChange, Requirements};
+use strongroom_values::words::{
+    Cipher, Conversion, Enforcement, FindingKind, Protection, Protector, Status, TpmState, VolumeKind,
+};
+
+use super::*;
 
 const GROUPS: &str = r#"{"groups": {"kiosks": ["KIOSK-*"], "lab": ["*.lab.example", "*-LAB"], "board": ["CEO-*", "CORP\\ada"]}}"#;
 const LAX_KIOSKS: &str =

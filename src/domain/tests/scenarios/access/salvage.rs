@@ -1,8 +1,5 @@
 //! Keys that come back to a cluster which has lost the history around them.
 
-use strongroom_values::ids::LogPosition;
-
-use super::*;
 use strongroom_domain::access::names::domain_of;
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::apply::unapplied::Unapplied;
@@ -11,6 +8,9 @@ use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
+use strongroom_values::ids::LogPosition;
+
+use super::*;
 
 impl Fleet {
     /// Goes back to `backup`, and returns these keys as the lost state offers them.

@@ -1,8 +1,5 @@
 //! Desks that are limited to groups, with a quorum and without.
 
-use strongroom_values::ids::{JournalPlace, LogPosition};
-
-use super::*;
 use strongroom_domain::access::approvals::reveal::DecideApproval;
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
 use strongroom_domain::access::credentials::scope::Scope;
@@ -15,6 +12,9 @@ use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::MachineFilter;
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::{Rows, RowsExt as _};
+use strongroom_values::ids::{JournalPlace, LogPosition};
+
+use super::*;
 
 const GROUPS: &str = r#""groups": {"berlin": ["BER-*", "corp.example/Sites/Berlin"], "paris": ["*.paris.example"],
     "all": ["corp.example/"], "board": ["CORP\\ada"]}"#;

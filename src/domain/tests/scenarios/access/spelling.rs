@@ -1,8 +1,9 @@
 //! Imports that have different names for one person.
 
-use super::*;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::latest::{Computer, ComputerFacts};
+
+use super::*;
 
 const UPN: &str = "ada@corp.example";
 

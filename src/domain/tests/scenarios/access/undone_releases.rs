@@ -1,12 +1,12 @@
 //! Releases beside undone imports, across an upgrade or a salvage. An undo rebuilds assignments, so a leaver may seem to have had her machine all along.
 
 use proptest::prelude::*;
-
-use super::releases::LEVELS;
-use super::*;
 use strongroom_domain::access::records::releases::released_at;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::filing::Correction;
+
+use super::releases::LEVELS;
+use super::*;
 
 const PEOPLE: [&str; 3] = [ADA, BEN, r"CORP\cy"];
 pub(super) const UPN: &str = "ada@corp.example";

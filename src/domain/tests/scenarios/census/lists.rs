@@ -3,11 +3,6 @@
 use std::sync::LazyLock;
 
 use proptest::sample::{select, subsequence};
-use strongroom_values::ids::Role;
-use strongroom_values::words::{FindingKind, ReasonKind, Status};
-
-use super::*;
-use crate::properties::compliance::report;
 use strongroom_domain::command::SetPolicy;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::kept::STEP_MACHINES;
@@ -16,6 +11,11 @@ use strongroom_domain::reports::search::term::{Field, Needle};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{StateExt as _, Table};
 use strongroom_domain::testing::{TestReplica, day};
+use strongroom_values::ids::Role;
+use strongroom_values::words::{FindingKind, ReasonKind, Status};
+
+use super::*;
+use crate::properties::compliance::report;
 
 const MACHINES: u64 = 300;
 const TODAY: u64 = 2_000;

@@ -6,10 +6,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use strongroom_values::ids::{LogPosition, Timestamp};
-use strongroom_values::tally::{DAY_MS, HOUR_MS};
-
-use super::properties::commands::commands;
 use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::command::Action;
 use strongroom_domain::compliance::ExemptionRuling;
@@ -22,6 +18,10 @@ use strongroom_domain::reports::{
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::apply;
+use strongroom_values::ids::{LogPosition, Timestamp};
+use strongroom_values::tally::{DAY_MS, HOUR_MS};
+
+use super::properties::commands::commands;
 
 /// A keeper that learns of the changes as from a store.
 #[derive(Default)]

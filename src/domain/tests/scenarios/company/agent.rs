@@ -5,6 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, is_enrolled};
+use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::command::{Action, ConfirmKey, Escrow, Reply};
+use strongroom_domain::keys::rotation;
+use strongroom_domain::latest::Credential;
+use strongroom_domain::machines::reported::{DevicePolicy, MachineReport, VolumeReport};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::testing::identity;
 use strongroom_values::certificates::ComputerCertificate;
 use strongroom_values::ids::{
     DeviceId, EnrolmentKeyId, MachineId, RequestId, Role, Timestamp, UserName, VolumeId,
@@ -20,14 +28,6 @@ use uuid::Uuid;
 
 use super::node::{Caller, Node, id, key_id};
 use super::world::{Computer, Day, Person, Proof, STRANGER, System, Who, World};
-use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, is_enrolled};
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::command::{Action, ConfirmKey, Escrow, Reply};
-use strongroom_domain::keys::rotation;
-use strongroom_domain::latest::Credential;
-use strongroom_domain::machines::reported::{DevicePolicy, MachineReport, VolumeReport};
-use strongroom_domain::reports::lookup;
-use strongroom_domain::testing::identity;
 
 pub const ROLLOUT_KEY: EnrolmentKeyId = EnrolmentKeyId(Uuid::from_u128(u128::MAX));
 

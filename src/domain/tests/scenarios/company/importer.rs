@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_domain::access::names::resolve;
+use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::command::filing::Filing;
+use strongroom_domain::command::{Action, EscrowAnswer, ImportedKey, Reply};
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::ids::{MachineId, RequestId, Role, Timestamp, UserName};
 use strongroom_values::inventory::{Description, ImportedMachine};
@@ -11,10 +15,6 @@ use uuid::Uuid;
 use super::agent::{Secrets, account, guid};
 use super::node::{Caller, Node, id};
 use super::world::{Day, People, Who, World};
-use strongroom_domain::access::names::resolve;
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::command::filing::Filing;
-use strongroom_domain::command::{Action, EscrowAnswer, ImportedKey, Reply};
 
 #[derive(Default)]
 pub struct Importer {

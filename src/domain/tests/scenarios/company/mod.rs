@@ -12,8 +12,8 @@
 //! | `causes`, `tally` | the wrong answers and the officer's work, by their causes |
 //!
 //! ```sh
-//! STRONGROOM_SEEDS=200 cargo test -p strongroom-domain --test scenarios company::the_table -- --ignored --nocapture
-//! STRONGROOM_SEED=17 STRONGROOM_LEVEL=12 cargo test -p strongroom-domain --test scenarios company::the_story -- --ignored --nocapture
+//! STRONGROOM_SEEDS=200 cargo test --test scenarios company::the_table -- --ignored --nocapture
+//! STRONGROOM_SEED=17 STRONGROOM_LEVEL=12 cargo test --test scenarios company::the_story -- --ignored --nocapture
 //! ```
 
 mod agent;
@@ -29,6 +29,9 @@ mod world;
 
 use std::collections::BTreeSet;
 
+use strongroom_domain::command::Action;
+use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_values::ids::Role;
 use strongroom_values::tally::HOUR_MS;
 
@@ -39,9 +42,6 @@ use self::play::{asker, play, play_until};
 use self::tally::{Measure, Tally, table};
 use self::world::Event;
 use crate::search::{affordable, chosen_seed, has_all_seeds, seeds, setting};
-use strongroom_domain::command::Action;
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::state::features::FeatureLevel;
 
 const OLD: FeatureLevel = FeatureLevel::VERSION_0_2;
 const NEW: FeatureLevel = FeatureLevel::SUPPORTED;

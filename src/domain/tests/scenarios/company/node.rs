@@ -2,12 +2,6 @@
 
 use std::fmt::Arguments;
 
-use strongroom_values::ids::{DeviceId, Identity, KeyId, LogPosition, MachineId, RequestId, Role, Timestamp};
-use strongroom_values::refusal::Refusal;
-use strongroom_values::tally::DAY_MS;
-use uuid::Uuid;
-
-use super::world::Day;
 use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge};
@@ -28,6 +22,12 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{escrow, identity, initialize, sealings};
+use strongroom_values::ids::{DeviceId, Identity, KeyId, LogPosition, MachineId, RequestId, Role, Timestamp};
+use strongroom_values::refusal::Refusal;
+use strongroom_values::tally::DAY_MS;
+use uuid::Uuid;
+
+use super::world::Day;
 
 const FIRST_DAY: Day = 20_000;
 /// Most entries that one request may take.

@@ -3,6 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_domain::access::changes::{AccessAction, MachineChange};
+use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
+use strongroom_domain::access::names::find_by_name;
+use strongroom_domain::access::records::devices::TrustLevel;
+use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::{Action, Reply, Reveal};
+use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_values::ids::{DeviceId, EnrolmentKeyId, MachineId, Role};
 use strongroom_values::key_state::KeyState;
 use uuid::Uuid;
@@ -13,15 +22,6 @@ use super::life::EXPORT_EVERY;
 use super::node::{Caller, id, key_id};
 use super::play::{ASSET_TAG, Company};
 use super::world::{Computer, Day, Event, People, Proof, Who, World};
-use strongroom_domain::access::changes::{AccessAction, MachineChange};
-use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
-use strongroom_domain::access::names::find_by_name;
-use strongroom_domain::access::records::devices::TrustLevel;
-use strongroom_domain::command::filing::{Correction, Filing};
-use strongroom_domain::command::{Action, Reply, Reveal};
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 
 /// How long it takes to notice a refused device, and to carry a key to it.
 const ERRAND_DAYS: Day = 7;

@@ -2,6 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_domain::access::changes::AccessAction;
+use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
+use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::Subject;
+use strongroom_domain::command::{Action, Reply, SetPolicy};
+use strongroom_domain::latest::Credential;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::memory::Memory;
+use strongroom_domain::testing::identity;
 use strongroom_values::ids::{Identity, RequestId, Role};
 use uuid::Uuid;
 
@@ -13,15 +22,6 @@ use super::node::{Caller, Node};
 use super::officer::{Officer, olga};
 use super::tally::{Measure, Tally};
 use super::world::{Day, RequestedAction, STRANGER, System, Who, World};
-use strongroom_domain::access::changes::AccessAction;
-use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::Subject;
-use strongroom_domain::command::{Action, Reply, SetPolicy};
-use strongroom_domain::latest::Credential;
-use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::memory::Memory;
-use strongroom_domain::testing::identity;
 
 /// The answers are compared on one day of so many, which stands for them all.
 const STEP: Day = 5;

@@ -4,10 +4,6 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use strongroom_trail::ChainHead;
-use strongroom_values::ids::{Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp};
-use uuid::Uuid;
-
 use strongroom_domain::access::approvals::reveal::DecideApproval;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::access::disclosure::RevealRequest;
@@ -20,6 +16,9 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity};
+use strongroom_trail::ChainHead;
+use strongroom_values::ids::{Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp};
+use uuid::Uuid;
 
 /// The number of nodes without a quorum.
 const NODES: usize = 2;

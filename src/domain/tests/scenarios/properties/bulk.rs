@@ -1,11 +1,6 @@
 //! A batch of escrows in one entry gives the same result as the escrows one by one.
 
 use proptest::prelude::*;
-use strongroom_values::ids::{KeyId, LogPosition, RequestId, Role, Timestamp};
-use uuid::Uuid;
-
-use super::commands::{batch, batch_of_one_keyring, commands};
-use super::play;
 use strongroom_domain::command::{Action, BatchedEscrow, Command, EscrowAnswer, Reply};
 use strongroom_domain::keys::sources::IndexProgress;
 use strongroom_domain::reports::lookup;
@@ -14,6 +9,11 @@ use strongroom_domain::state::Table;
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{apply, command};
+use strongroom_values::ids::{KeyId, LogPosition, RequestId, Role, Timestamp};
+use uuid::Uuid;
+
+use super::commands::{batch, batch_of_one_keyring, commands};
+use super::play;
 
 /// The state after `commands`, at a `level` that allows batches.
 fn state_after(commands: &[Command], level: FeatureLevel) -> Memory {

@@ -2,17 +2,6 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use strongroom_values::ids::{
-    ClusterId, Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp,
-};
-use strongroom_values::inventory::{Description, ImportedMachine};
-use strongroom_values::key_state::KeyState;
-use strongroom_values::refusal::Refusal;
-use strongroom_values::sealed::{Fingerprint, Sealed};
-use strongroom_values::secrets::SecretKind;
-use uuid::Uuid;
-
-use super::compliance;
 use strongroom_domain::access::approvals::reveal::DecideApproval;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::apply::sealed_digest;
@@ -30,6 +19,17 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{self, apply, initialize, keyring, node};
+use strongroom_values::ids::{
+    ClusterId, Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp,
+};
+use strongroom_values::inventory::{Description, ImportedMachine};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
+use uuid::Uuid;
+
+use super::compliance;
 
 /// One of a few names, so that commands often concern the same things.
 fn name(prefix: &str, number: u8) -> String {

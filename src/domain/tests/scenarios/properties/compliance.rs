@@ -3,13 +3,6 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
-use strongroom_values::tally::DAY_MS;
-use strongroom_values::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, Status, VolumeKind,
-};
-use uuid::Uuid;
-
 use strongroom_domain::command::{Action, Contact, Reply, UploadOutcome};
 use strongroom_domain::compliance::{
     CompliancePolicy, Evidence, Exemption, ExemptionGrant, ExemptionRequest, KeyFacts, findings, verdict,
@@ -27,6 +20,12 @@ use strongroom_domain::state::Table;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::TestReplica;
+use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use strongroom_values::tally::DAY_MS;
+use strongroom_values::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, Status, VolumeKind,
+};
+use uuid::Uuid;
 
 /// A stamp later than the time of any report, so that every time is credible.
 const LATER: Timestamp = Timestamp(10_000 * DAY_MS);

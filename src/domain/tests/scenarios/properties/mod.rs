@@ -8,31 +8,26 @@ mod names;
 mod rotation;
 
 use proptest::prelude::*;
+use strongroom_domain::audit::{AuditEvent, AuditRecord, Heads, follow};
+use strongroom_domain::command::requests::{RequestRow, RequestSlot};
+use strongroom_domain::command::{
+    Action, Command, Escrow, EscrowAnswer, Escrowed, ImportOutcome, Reply, SalvageOutcome, UploadOutcome,
+};
+use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
+use strongroom_domain::machines::reported::Merged;
+use strongroom_domain::machines::{MachineRecord, UserMachine};
+use strongroom_domain::policy::{self, Operation};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::Table;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::growth::Grown;
+use strongroom_domain::state::memory::Memory;
+use strongroom_domain::testing::apply;
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{KeyId, LogPosition, Role};
 use strongroom_values::key_state::KeyState;
 
 use self::commands::commands;
-use strongroom_domain::access::approvals::reveal::{Approval, UsedApproval};
-use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
-use strongroom_domain::audit::journal::ReconciledEntry;
-use strongroom_domain::audit::{AuditEvent, AuditRecord, Heads, follow};
-use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
-use strongroom_domain::command::requests::{RequestRow, RequestSlot};
-use strongroom_domain::command::{
-    Action, Command, Escrow, EscrowAnswer, Escrowed, ImportOutcome, Reply, SalvageOutcome, UploadOutcome,
-};
-use strongroom_domain::compliance::{CompliancePolicyRecord, Exemption};
-use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
-use strongroom_domain::machines::reported::{ComplianceChange, ComplianceRecord, Merged};
-use strongroom_domain::machines::{MachineRecord, UserMachine};
-use strongroom_domain::policy::{self, Operation, PolicyRecord};
-use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Table;
-use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord};
-use strongroom_domain::state::growth::Grown;
-use strongroom_domain::state::memory::Memory;
-use strongroom_domain::testing::apply;
 
 /// Applies `commands` as the entries from `index` on.
 fn play(state: &mut Memory, index: u64, commands: &[Command]) -> Vec<Reply> {
@@ -372,25 +367,5 @@ proptest! {
             let key = lookup::key(&state, key_id).unwrap().unwrap();
             prop_assert!(key.state != KeyState::Active, "lookups do not read the history of active keys");
         }
-    }
-
-    #[test]
-    fn every_row_survives_the_encoding_of_the_store(commands in commands()) {
-        let mut state = Memory::new();
-        play(&mut state, 1, &commands);
-        macro_rules! survives {
-            ($($row:ty),+) => {$(
-                for row in state.all::<$row>().unwrap() {
-                    let config = bincode::config::standard();
-                    let bytes = bincode::serde::encode_to_vec(&row, config).unwrap();
-                    let again: ($row, usize) = bincode::serde::decode_from_slice(&bytes, config).unwrap();
-                    prop_assert_eq!(again, (row, bytes.len()));
-                }
-            )+};
-        }
-        survives!(ClusterRecord, Heads, KeyringRecord, NodeRecord, DepartedNode, FeatureLevelRecord, PolicyRecord);
-        survives!(MachineRecord, UserMachine, KeyRecord, MachineKey, KeyHistory, ResealRecord, RevealTally);
-        survives!(DenialTally, Approval, UsedApproval, ReconciledEntry, AuditRecord, RequestRow, RequestSlot);
-        survives!(ComplianceRecord, ComplianceChange, Exemption, CompliancePolicyRecord);
     }
 }

@@ -3,10 +3,6 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use strongroom_values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
-use uuid::Uuid;
-
-use super::compliance;
 use strongroom_domain::access::names::{NamedMachine, resolve};
 use strongroom_domain::command::{Action, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
 use strongroom_domain::keys::KeyRecord;
@@ -15,6 +11,10 @@ use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing::{self, TestReplica};
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use uuid::Uuid;
+
+use super::compliance;
 
 /// The names of two machines, volumes and people.
 const MACHINES: [&[&str]; 2] = [

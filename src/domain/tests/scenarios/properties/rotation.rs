@@ -4,10 +4,6 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use strongroom_values::ids::{KeyId, Role, Timestamp};
-use strongroom_values::key_state::KeyState;
-use strongroom_values::refusal::Refusal;
-
 use strongroom_domain::command::{Action, Command, ConfirmKey, Escrow, Reply, Reveal};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::PENDING_PER_VOLUME_MAX;
@@ -16,6 +12,9 @@ use strongroom_domain::reports::lookup::{self, Query};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity, machine};
+use strongroom_values::ids::{KeyId, Role, Timestamp};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
 
 /// Volumes of the device.
 const VOLUMES: [&str; 2] = ["C:", "D:"];

@@ -1,9 +1,10 @@
 //! Limits that ask, refusals that become requests, and blocks that are lifted.
 
-use super::*;
 use strongroom_domain::access::approvals::REVEALS_PER_DAY;
 use strongroom_domain::access::disclosure::DENIALS_PER_HOUR_MAX;
 use strongroom_domain::latest::Reason;
+
+use super::*;
 
 fn desk() -> Staff {
     staff(Role::Helpdesk, "desk")

@@ -1,6 +1,5 @@
 //! Accounts that an import calls disabled.
 
-use super::*;
 use strongroom_domain::access::credentials::invitations::ProfileRecord;
 use strongroom_domain::access::disclosure::cause_for;
 use strongroom_domain::access::people::accounts::{
@@ -12,6 +11,8 @@ use strongroom_domain::access::people::leavers::{
 use strongroom_domain::latest::Reason;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::growth::AddedRow as _;
+
+use super::*;
 
 pub(super) const UPN: &str = "ada@corp.example";
 pub(super) const SID: &str = "S-1-5-21-1-2-3-1001";

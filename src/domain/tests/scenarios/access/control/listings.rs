@@ -1,12 +1,13 @@
 //! Entra's devices of one name, whose keys a table has stored under that name. `import::orders` in `tests/nodes` tries the orders of files.
 
-use super::imports::{importer, migrated};
-use super::sources::{joining, link};
-use super::*;
 use strongroom_domain::access::matching::sources::RowDetails;
 use strongroom_domain::access::records::listings::{DeviceFact, LISTINGS_MAX};
 use strongroom_domain::access::records::usage::Usage;
 use strongroom_domain::state::growth::AddedRow as _;
+
+use super::imports::{importer, migrated};
+use super::sources::{joining, link};
+use super::*;
 
 const KIM: &str = r"CORP\kim";
 

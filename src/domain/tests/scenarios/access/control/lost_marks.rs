@@ -1,10 +1,11 @@
 //! Disabled accounts after a restore and a salvage.
 
-use super::leavers::{SID, UPN, directory, import_of, row, with_ada};
-use super::*;
 use strongroom_domain::access::people::accounts::AccountStatus;
 use strongroom_domain::access::people::leavers::{FormerHolder, blocks_sign_in, blocks_staff};
 use strongroom_domain::state::RowsExt as _;
+
+use super::leavers::{SID, UPN, directory, import_of, row, with_ada};
+use super::*;
 
 #[test]
 fn a_lost_mark_comes_back_unless_the_account_was_enabled_since() {

@@ -1,9 +1,5 @@
 //! Many keys with one approval. Ann is the desk.
 
-use strongroom_values::deposit::{Renaming, RowNotes};
-use strongroom_values::ids::JournalPlace;
-
-use super::*;
 use strongroom_domain::access::approvals::many::select::{self, Filter};
 use strongroom_domain::access::approvals::many::{
     AskMany, ManyRequest, Omission, PAGE_KEYS_MAX, Page, RevealMany,
@@ -16,6 +12,10 @@ use strongroom_domain::audit::journal::degraded::{
     DegradedOutcome, PendingEntries, Situation, judge_decision,
 };
 use strongroom_domain::audit::journal::many::HeldLists;
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::ids::JournalPlace;
+
+use super::*;
 
 fn desk() -> Staff {
     staff(Role::HelpdeskAdvanced, "ann")

@@ -12,9 +12,6 @@ mod search;
 mod sources;
 mod table;
 
-use strongroom_values::ids::LogPosition;
-
-use super::*;
 use strongroom_domain::access::approvals::request::{REQUESTS_OF_ONE_MAX, Request, purge_asked_by};
 use strongroom_domain::access::approvals::reveal::DecideApproval;
 use strongroom_domain::access::approvals::{self};
@@ -32,6 +29,9 @@ use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::sealings;
+use strongroom_values::ids::LogPosition;
+
+use super::*;
 
 const STAFF: [Role; 6] =
     [Role::HelpdeskAdvanced, Role::Helpdesk, Role::Officer, Role::Auditor, Role::Operator, Role::Importer];

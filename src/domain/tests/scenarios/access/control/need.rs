@@ -1,7 +1,8 @@
 //! A key keeps its need for approval, also with the control off.
 
-use super::*;
 use strongroom_domain::access::records::key_past::KeyPast;
+
+use super::*;
 
 const CEO: &str = r"CORP\jo";
 const UPN: &str = "ceo@corp.example";

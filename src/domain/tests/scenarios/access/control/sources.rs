@@ -1,15 +1,15 @@
 //! Keys and machines that come in different files, and the counts of what an import changes.
 
-use strongroom_values::deposit::{Renaming, RowNotes};
-use strongroom_values::refusal::Refusal;
-
-use super::imports::{importer, migrated};
-use super::*;
 use strongroom_domain::access::matching::sources::plan::LinkPlan;
 use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{ForeseenRow, ImportChanges};
 use strongroom_domain::command::Command;
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::refusal::Refusal;
+
+use super::imports::{importer, migrated};
+use super::*;
 
 const DEVICE: &str = "de000000-0000-4000-8000-000000000001";
 const OTHER: &str = "de000000-0000-4000-8000-000000000002";

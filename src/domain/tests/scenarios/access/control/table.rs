@@ -1,15 +1,15 @@
 //! Every guarded kind against every ending of a consent.
 
-use strongroom_values::certificates::{ListHeading, ListVersion};
-use strongroom_values::ids::ClusterId;
-
-use super::*;
 use strongroom_domain::access::approvals::request::RequestedAction;
 use strongroom_domain::access::credentials::invitations::Seat;
 use strongroom_domain::access::credentials::revocation::ListPart;
 use strongroom_domain::cluster::backup::{BackupPoint, RestoreCluster};
 use strongroom_domain::command::{AdmitNode, BackupAction};
 use strongroom_domain::testing::{node, variants_of};
+use strongroom_values::certificates::{ListHeading, ListVersion};
+use strongroom_values::ids::ClusterId;
+
+use super::*;
 
 /// The names of the variants of [`RequestedAction`], then the kinds of reveals.
 const KINDS: [&str; 16] = [

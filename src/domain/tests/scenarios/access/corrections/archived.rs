@@ -1,9 +1,10 @@
 //! A key that was archived goes to no later owner, and still tells of a change of owner.
 
-use super::*;
 use strongroom_domain::access::records::drives::ClosedKey;
 use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use strongroom_domain::state::{StateExt as _, Table};
+
+use super::*;
 
 const CLEO: &str = r"CORP\cleo";
 

@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use serde_json::json;
-
-use super::*;
 use strongroom_domain::command::filing::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use strongroom_domain::machines::reported::VolumeReport;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::state::memory::rows_read;
 use strongroom_domain::state::{Row, StateExt as _, Table};
+
+use super::*;
 
 pub(super) const IMPORT: RequestId = RequestId(Uuid::from_u128(1 << 100));
 

@@ -1,7 +1,8 @@
 //! Two secrets for one id, and one secret under two ids.
 
-use super::*;
 use strongroom_domain::apply::DISPUTED_MAX;
+
+use super::*;
 
 #[test]
 fn the_secret_of_the_device_takes_the_id_of_a_wrong_import_and_both_stay() {

@@ -1,12 +1,12 @@
 //! Purging a machine, and forgetting a person.
 
+use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::apply::{missing, salvaged};
+use strongroom_domain::state::Table;
 use strongroom_values::ids::LogPosition;
 
 use super::*;
 use crate::access::releases::LEVELS;
-use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::apply::{missing, salvaged};
-use strongroom_domain::state::Table;
 
 impl Fleet {
     pub(crate) fn purge(&mut self, by: &str, machine: &str) -> Reply {

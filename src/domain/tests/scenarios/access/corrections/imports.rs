@@ -1,8 +1,9 @@
 //! What an import carries over, and how it is taken back.
 
-use super::*;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::keys::sources::CLAIMS_MAX;
+
+use super::*;
 
 fn of_directory(line: Line, is_retired: bool) -> Line {
     Line { notes: RowNotes { rename: Renaming::Later, is_retired: Some(is_retired), ..line.notes }, ..line }

@@ -1,10 +1,10 @@
 //! Machines are renamed, merged, retired and lost.
 
+use strongroom_domain::command::filing::REFILED_PER_ENTRY_MAX;
+use strongroom_domain::testing::{apply, sealings};
 use strongroom_values::ids::LogPosition;
 
 use super::*;
-use strongroom_domain::command::filing::REFILED_PER_ENTRY_MAX;
-use strongroom_domain::testing::{apply, sealings};
 
 fn rename(machine: &str, to: &str) -> Correction {
     Correction::Rename { machine: id(machine), to: id(to) }

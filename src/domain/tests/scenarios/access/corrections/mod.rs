@@ -9,10 +9,6 @@ mod machines;
 mod property;
 mod row_order;
 
-use strongroom_values::deposit::{Renaming, RowNotes};
-use strongroom_values::refusal::Refusal;
-
-use super::*;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::EscrowAnswer;
 use strongroom_domain::command::filing::{Correction, Filing};
@@ -22,6 +18,10 @@ use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::latest::Event;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
+use strongroom_values::deposit::{Renaming, RowNotes};
+use strongroom_values::refusal::Refusal;
+
+use super::*;
 
 /// A row of a file of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-
-use super::*;
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::state::memory::Memory;
+
+use super::*;
 
 const PEOPLE: [&str; 3] = [ADA, BEN, THIEF];
 const MACHINES: [&str; 4] = ["PC-1", "PC-2", "PC-3", "TYPO"];

@@ -10,10 +10,6 @@ mod repeated;
 mod stories;
 mod undone;
 
-use strongroom_values::deposit::{Renaming, RowNotes};
-
-use self::Step::*;
-use super::*;
 use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{missing, salvaged};
@@ -21,6 +17,10 @@ use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::salvage::LostChange;
 use strongroom_domain::state::memory::Memory;
+use strongroom_values::deposit::{Renaming, RowNotes};
+
+use self::Step::*;
+use super::*;
 
 /// Ada's successor on the old computer. Ben has the namesake.
 const CARL: &str = r"CORP\carl";

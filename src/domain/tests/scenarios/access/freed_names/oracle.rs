@@ -3,10 +3,10 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
-
-use super::*;
 use strongroom_domain::access::matching::mixed_records::is_in_doubt;
 use strongroom_domain::access::names::{NamedMachine, resolve};
+
+use super::*;
 
 /// What the sources say after the restore. All of it is true.
 const NEWS: &[Step] = &[

@@ -3,12 +3,12 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use strongroom_values::ids::LogPosition;
-
-use super::*;
 use strongroom_domain::salvage::{HANDED_OVER_MAX, HandedOver};
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_values::ids::LogPosition;
+
+use super::*;
 
 const WRONG_ROW: Step = Key("PC-1", 1, None);
 const RIGHT_ROW: Step = Secret("PC-1", 7, 1, false);

@@ -1,13 +1,13 @@
 //! Single stories, with the keys that each user gets.
 
-use strongroom_values::ids::LogPosition;
-
-use super::*;
-use crate::access::releases::LEVELS;
 use strongroom_domain::access::records::renames::LOST_RENAMES_MAX;
 use strongroom_domain::command::filing::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::salvage::Change;
 use strongroom_domain::testing::sealings;
+use strongroom_values::ids::LogPosition;
+
+use super::*;
+use crate::access::releases::LEVELS;
 
 #[test]
 fn an_officer_sorts_the_keys_after_a_rename_that_was_repeated_too_late() {

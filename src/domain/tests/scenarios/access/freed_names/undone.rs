@@ -5,11 +5,11 @@ use std::iter::repeat_n;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use strongroom_domain::keys::sources::ImportLog;
+use strongroom_domain::machines::MachineRecord;
 
 use super::misfiled::are_apart;
 use super::*;
-use strongroom_domain::keys::sources::ImportLog;
-use strongroom_domain::machines::MachineRecord;
 
 pub(super) const BENS: Step = List("NEXT", BEN);
 const WRONG_NAME: Step = RenameByImport(9, "NEXT");

@@ -1,10 +1,11 @@
 //! The examples in the comments of the decision's everyday rules. Each has its own cause, and the step that people are told for its kind of
 //! problem gives the person the key.
 
-use super::*;
 use strongroom_domain::access::records::assignments::EndCause;
 use strongroom_domain::command::filing::Correction;
 use strongroom_domain::latest::{Cause, Problem};
+
+use super::*;
 
 impl Fleet {
     /// Checks the cause of a refusal. If it is a problem, an officer resolves it, and `name` must then get the key.

@@ -1,7 +1,8 @@
 //! Each device has its own drives and users.
 
-use super::*;
 use strongroom_domain::command::filing::Correction;
+
+use super::*;
 
 #[test]
 fn a_new_mainboard_changes_nothing() {

@@ -1,7 +1,8 @@
 //! A name refuses and revokes nobody.
 
-use super::*;
 use strongroom_domain::access::credentials::enrolment::is_enrolled;
+
+use super::*;
 
 #[test]
 fn a_pc_that_is_reinstalled_with_the_rollout_key_stores_its_key_for_its_own_users() {

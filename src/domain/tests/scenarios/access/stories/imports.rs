@@ -1,9 +1,9 @@
 //! The device knows better than an import, and a renamed PC stays one machine.
 
+use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_values::deposit::RowNotes;
 
 use super::*;
-use strongroom_domain::command::filing::{Correction, Filing};
 
 #[test]
 fn a_renamed_pc_stays_one_machine_and_outlasts_the_reuse_of_its_name() {

@@ -1,7 +1,8 @@
 //! The main user never lapses, and a visitor does.
 
-use super::*;
 use strongroom_domain::access::records::usage::PEOPLE_MAX;
+
+use super::*;
 
 #[test]
 fn the_main_user_keeps_the_key_through_her_leave_and_the_technician_lapses() {

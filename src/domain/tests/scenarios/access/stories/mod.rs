@@ -10,13 +10,13 @@ mod officers;
 mod strangers;
 mod upgrade;
 
-use strongroom_values::words::{Cipher, Conversion, Protection, Status, VolumeKind};
-
-use super::*;
 use strongroom_domain::access::disclosure::cause_for;
 use strongroom_domain::latest::{self, Reason};
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
+use strongroom_values::words::{Cipher, Conversion, Protection, Status, VolumeKind};
+
+use super::*;
 
 const PC: &str = "pc-1.corp.example";
 const TECH: &str = r"CORP\tech";

@@ -1,9 +1,10 @@
 //! A stranger with the rollout key gets nothing, locks nobody out, and improves no status.
 
-use super::*;
 use strongroom_domain::access::credentials::enrolment::is_enrolled;
 use strongroom_domain::access::records::devices::DEVICES_MAX;
 use strongroom_domain::command::filing::Correction;
+
+use super::*;
 
 #[test]
 fn a_stranger_with_the_rollout_key_gets_nothing_locks_nobody_out_and_improves_no_status() {

@@ -1,8 +1,5 @@
 //! The commands that Eve draws from.
 
-use strongroom_values::deposit::{Renaming, RowNotes};
-
-use super::*;
 use strongroom_domain::access::credentials::invitations::Seat;
 use strongroom_domain::access::matching::sources::SourceLink;
 use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
@@ -14,6 +11,9 @@ use strongroom_domain::command::{
 use strongroom_domain::compliance::ExemptionRuling;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::salvage::LostChange;
+use strongroom_values::deposit::{Renaming, RowNotes};
+
+use super::*;
 
 impl Search {
     /// A key for one of the machines. Its secret is new, or one that needs no approval: she may know those.
