@@ -8,8 +8,6 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Escrow};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::testing::logged;
-use strongroom_store::format::{self, Payload};
 use strongroom_store::log::{Log, LogOptions};
 use strongroom_store::snapshot::Snapshots;
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
@@ -106,7 +104,7 @@ fn key_id(number: u64) -> KeyId {
     KeyId(Uuid::from_u128(u128::from(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)) << 64 | u128::from(number)))
 }
 
-fn escrow(number: u64) -> Vec<u8> {
+fn escrow(number: u64) -> Command {
     let mut fingerprint = [0; 32];
     fingerprint[..8].copy_from_slice(&number.to_be_bytes());
     let escrow = Escrow {
@@ -120,7 +118,7 @@ fn escrow(number: u64) -> Vec<u8> {
         fingerprint: Fingerprint(fingerprint),
         user: Some(format!(r"CORP\user{number}").parse().expect("a user")),
     };
-    format::encode(&logged(&command(number, Role::Importer, Action::Escrow(escrow))))
+    command(number, Role::Importer, Action::Escrow(escrow))
 }
 
 struct Bed {
@@ -135,17 +133,22 @@ impl Bed {
         let dir = directory();
         let log = Log::open(&dir.path().join("log"), &LogOptions::default()).expect("a log");
         let snapshots = Snapshots::open(&dir.path().join("snapshots")).expect("snapshots");
-        let state_store =
-            StateStore::open(&dir.path().join("base"), &StateStoreOptions::default(), snapshots, &log);
+        let state_store = StateStore::open(
+            &dir.path().join("base"),
+            &StateStoreOptions::default(),
+            snapshots,
+            &log,
+            strongroom_node::disk::replaced::has_more,
+        );
         let mut bed =
             Self { state_store: state_store.expect("a state store"), next: 0, _dir: dir, _log: log };
-        bed.apply(&format::encode(&logged(&command(0, Role::Node, initialization()))));
+        bed.apply(&command(0, Role::Node, initialization()));
         bed
     }
 
-    fn apply(&mut self, command: &[u8]) {
-        let position = LogPosition { term: 1, index: self.next };
-        self.state_store.apply(position, Payload::Commands(vec![command])).expect("it applies");
+    fn apply(&mut self, command: &Command) {
+        strongroom_testing::support::apply_unlogged(&self.state_store, self.next, command)
+            .expect("it applies");
         self.next += 1;
     }
 
@@ -161,7 +164,7 @@ fn bench_state(c: &mut Criterion) {
     let mut bed = Bed::new();
     let mut group = c.benchmark_group("state");
     group.throughput(Throughput::Elements(1));
-    group.bench_function("apply an escrow", |b| {
+    group.bench_function("decide and apply an escrow", |b| {
         b.iter_custom(|count| {
             let commands: Vec<_> = (bed.next..bed.next + count).map(escrow).collect();
             let started = Instant::now();

@@ -60,7 +60,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use futures_util::future::LocalBoxFuture;
-use strongroom_domain::mutation;
+use strongroom_values::mutation;
 
 use self::failure::{Exit, Failure};
 use self::global::Global;

@@ -1,8 +1,8 @@
 //! The domain: which keys are escrowed, who may see them, and what is recorded of it. It is pure: no async,
-//! no I/O, no clock, no randomness. So every replica that applies the same entries reaches the same state.
+//! no I/O, no clock, no randomness.
 //!
 //! The node that receives a secret checks it with [`strongroom_values::secrets::canonical`] and seals it. The [`command`] with the sealed
-//! secret is proposed. Once it is committed, every replica [applies](apply) it, which changes the state and gives the answer.
+//! secret goes to the leader, which [applies](apply) it. That gives the answer, and the changed rows for the log.
 //! [`reports`] read the same rows.
 //!
 //! A topic imports only those below it; a test keeps that order. Each declares its own rows, and reads them in its `lookup`.
@@ -13,7 +13,7 @@
 //! | [`apply`] | the effect of each command, by the same topics |
 //! | `latest` | today's form of each type that has grown, collected from the topics |
 //! | [`reports`] | lookups, the search, and reports for people |
-//! | [`command`] | the replicated commands and their answers |
+//! | [`command`] | the commands and their answers |
 //! | `salvage` | the changes that come back from a lost history |
 //! | [`audit`] | the audit chain, the journals of nodes without a quorum, and notifications |
 //! | [`compliance`] | the compliance policy, exemptions, and the verdict on a machine |
@@ -24,7 +24,6 @@
 //! | [`cluster`] | members, the keyring, backups, and the clusters that this one has replaced |
 //! | `legacy` | the rules of earlier feature levels, by which old logs replay |
 //! | [`state`] | tables and rows, feature levels, and how stored types grow |
-//! | `mutation` | rules that are broken on purpose, for tests |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -38,7 +37,6 @@ pub mod keys;
 pub mod latest;
 mod legacy;
 pub mod machines;
-pub mod mutation;
 pub mod policy;
 pub mod reports;
 pub mod salvage;

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use crate::access::credentials::source::Source;
 use crate::apply::sealed_digest;
+use crate::apply::unapplied::{EntryRows, Unapplied};
 use crate::audit::AuditRecord;
 use crate::audit::expiry::AuditExpiry;
 use crate::cluster::{KeyringRecord, NodeRecord};
@@ -28,7 +29,7 @@ use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
 use crate::state::memory::Memory;
-use crate::state::{State, StateError};
+use crate::state::{Row, State, StateError};
 
 /// A state, and the index of the last entry that was applied to it.
 pub struct TestReplica {
@@ -83,6 +84,18 @@ impl TestReplica {
     pub fn again(&mut self, command: &Command) -> Reply {
         apply_to_end(&mut self.state, LogPosition { term: 1, index: self.index }, command)
     }
+}
+
+/// What a node keeps of a log entry that is cut off, and that would have changed the state `before` to `after`.
+pub fn cut_off(before: &Memory, after: &Memory) -> Unapplied {
+    fn changed<R: Row + PartialEq>(before: &Memory, after: &Memory) -> Vec<R> {
+        let unchanged = before.all::<R>().unwrap();
+        after.all().unwrap().into_iter().filter(|row| !unchanged.contains(row)).collect()
+    }
+    let (keys, sources, access) = (changed(before, after), changed(before, after), changed(before, after));
+    let mut found = Unapplied::default();
+    found.collect(EntryRows { keys, sources, access, keyring: None });
+    found
 }
 
 /// A moment on that day since 1970.

@@ -5,8 +5,6 @@
 //! Unlike a snapshot, a report can be repeated: it is given up when the node closes, or when writes would
 //! have to wait for it.
 
-use strongroom_domain::state::Table;
-
 use super::StoreError;
 use super::applied::Applied;
 use super::flusher::Flusher;
@@ -22,14 +20,14 @@ pub trait RowSink: Send {
     ///
     /// # Errors
     /// Any error ends the export.
-    fn take(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), StoreError>;
+    fn take(&mut self, table: u8, key: &[u8], value: &[u8]) -> Result<(), StoreError>;
 }
 
 impl Flusher {
     /// Hands the rows of `tables` to `sink`. Returns the position of the state.
     pub(super) fn export(
         &mut self,
-        tables: &[Table],
+        tables: &[u8],
         sink: &mut dyn RowSink,
         is_abandoned: &dyn Fn() -> bool,
     ) -> Result<Applied, StoreError> {
@@ -40,8 +38,7 @@ impl Flusher {
         for row in Scan::over(self, tables.iter().copied().map(scan::table)) {
             check(&shared, is_abandoned)?;
             let (key, value) = row?;
-            let table = tables.iter().find(|table| **table as u8 == key[0]);
-            sink.take(*table.expect("only these tables are scanned"), &key[1..], &value)?;
+            sink.take(key[0], &key[1..], &value)?;
         }
         Ok(upto)
     }

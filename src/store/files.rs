@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::mutation::Mutation;
+use strongroom_values::mutation::Mutation;
 
 use super::StoreError;
 
@@ -15,7 +15,7 @@ const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 
 /// The content of a file; `None` if there is none.
-pub(super) fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
+pub fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -24,7 +24,7 @@ pub(super) fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>, StoreError
 }
 
 /// The entries of a folder whose names are `meant`, sorted.
-pub(super) fn entries(folder: &Path, meant: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
+pub fn entries(folder: &Path, meant: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -38,7 +38,7 @@ pub(super) fn entries(folder: &Path, meant: impl Fn(&str) -> bool) -> io::Result
 
 /// Makes a directory and its parents, for the owner only. Durable: without the sync of the parent, a power
 /// loss could take the directory with every fsynced file in it.
-pub(super) fn create_dir(path: &Path) -> io::Result<()> {
+pub fn create_dir(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         // A package or a person may have made it: keep others out.
         return fs::set_permissions(path, fs::Permissions::from_mode(DIRECTORY_MODE));
@@ -75,19 +75,19 @@ pub(super) fn lock_file(path: &Path, directory: &Path) -> Result<File, StoreErro
 }
 
 /// For removals: a file that does not exist counts as removed.
-pub(super) fn unless_gone(error: io::Error) -> io::Result<()> {
+pub fn unless_gone(error: io::Error) -> io::Result<()> {
     if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
 }
 
 /// Removes a file, if there is one. Durable when this returns.
-pub(super) fn remove_durably(path: &Path) -> Result<(), StoreError> {
+pub fn remove_durably(path: &Path) -> Result<(), StoreError> {
     let removed = fs::remove_file(path).or_else(unless_gone);
     removed.and_then(|()| path.parent().map_or(Ok(()), sync_dir)).map_err(StoreError::io("removing", path))
 }
 
 /// Replaces a small file in one step: after a crash at any point the file has its old content or the new one,
 /// whole.
-pub(super) fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
+pub fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
     let mut file = create_file(Path::new(&temporary))?;

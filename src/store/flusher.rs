@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use strongroom_domain::mutation::Mutation;
+use strongroom_values::mutation::Mutation;
 use tokio::sync::oneshot;
 
 use super::StoreError;
@@ -18,6 +18,7 @@ use super::database::Database;
 use super::database_dir::{self, DatabaseDir};
 use super::memtable::Changes;
 use super::rebuild::{keep_if_it_has_more, load};
+use super::replaced::HasMore;
 use super::scan::{self, Scan, ScanLimits};
 use super::scrub::{self, Scrub, ScrubStep};
 use super::shared::{OpenDatabase, SharedState};
@@ -47,6 +48,7 @@ pub(super) struct Flusher {
     pub database: Database,
     pub compaction: Compaction,
     pub dir: DatabaseDir,
+    pub has_more: HasMore,
     pub scrub: Scrub,
     pub drain_every: Duration,
     pub metrics: StateStoreMetrics,
@@ -347,7 +349,13 @@ impl Flusher {
             }
         };
         // Entries behind the snapshot are applied from the log again.
-        keep_if_it_has_more(&self.dir, &self.database, &fresh.database, fresh.applied.index())?;
+        keep_if_it_has_more(
+            &self.dir,
+            &self.database,
+            &fresh.database,
+            fresh.applied.index(),
+            self.has_more,
+        )?;
         self.dir.switch_to(number)?;
         let old = std::mem::replace(&mut self.database, fresh.database.clone());
         let views = self.shared.replace(fresh);

@@ -1,8 +1,8 @@
-//! Storage: the only crate that names sled and raft-log.
+//! Storage: the only crate that names sled and raft-log. It stores rows as bytes, and does not know what they mean.
 //!
 //! # Writes
 //!
-//! 1. [`log`]: the entry is appended to the Raft log and fsynced; one fsync covers many entries. The log is
+//! 1. [`log`]: the entry, a [`decision`] with the rows that change, is appended to the Raft log and fsynced; one fsync covers many entries. The log is
 //!    the truth. An acknowledgement rests on the logs of a majority and on nothing else.
 //! 2. [`state_store`]: once committed, the entry is applied. Its rows, the applied position and the digest
 //!    take effect together, in memory: in the *memtable*.
@@ -21,7 +21,7 @@
 //! entry are dropped. Views are therefore for requests. A report scans the database once ([`export`]) into
 //! temporary files ([`spool`]), and its reader, however slow, reads those.
 //!
-//! Tables with a single row (the keyring, the policy) stay in the memtable: nearly every entry and request
+//! Tables with a single row stay in the memtable: nearly every entry and request
 //! reads one, and never waits for the disk.
 //!
 //! # Crashes
@@ -68,8 +68,9 @@
 //! | file | contents |
 //! |---|---|
 //! | [`directory`] | the data directory, its identity and lock |
-//! | `files` | durable file operations |
+//! | [`files`] | durable file operations |
 //! | [`mod@format`] | how values and log entries are stored |
+//! | [`decision`] | a log entry with rows |
 //! | [`log`] | the Raft log, over raft-log |
 //! | [`state_store`] | the replicated state: apply, view, snapshot, install |
 //! | `shared`, `memtable`, `versions`, `database`, `database_dir`, `flusher`, `rebuild`, [`scan`], `scrub` | its parts |
@@ -77,7 +78,9 @@
 //! | `removal` | removal of large files in small steps |
 //! | [`compaction`] | rewriting the database when its files have grown far beyond its rows |
 //! | [`block`] | how rows are packed into sled's values |
-//! | [`view`] | reading at one index, and the transaction of one entry |
+//! | [`view`] | reading at one index |
+//! | [`transaction`] | changes over a view, which become a decision |
+//! | [`changed`] | the keys of changed rows, for what is derived from them |
 //! | [`applied`], [`digest`] | the applied position, and the digest of all rows |
 //! | [`snapshot`] | snapshot files: write, read, receive |
 //! | [`policy`] | when a snapshot is due |
@@ -88,9 +91,7 @@
 //! | [`quarantine`] | why this node has taken itself out of service |
 //! | [`watermark`] | how far the log went, and that it came back shorter |
 //! | [`other_history`] | that a leader's log contradicts this node's |
-//! | [`journal`] | reveals without a quorum, until they are in the audit trail |
-//! | [`replaced`] | old states with keys that their replacement lacks |
-//! | [`cut_off`] | the keys of entries that Raft has removed from the log |
+//! | [`replaced`] | old states with rows that their replacement lacks |
 //! | [`remains`] | reading whatever is left on a damaged disk |
 //! | [`recovery`] | an unfinished restore from this node's own data |
 //! | `aside` | moves a node's data out of the way of a restore |
@@ -99,19 +100,18 @@
 pub mod applied;
 pub mod aside;
 pub mod block;
-pub mod census;
+pub mod changed;
 pub mod compaction;
-pub mod cut_off;
 mod database;
 mod database_dir;
+pub mod decision;
 pub mod digest;
 pub mod directory;
 pub mod export;
-mod files;
+pub mod files;
 mod filter;
 mod flusher;
 pub mod format;
-pub mod journal;
 pub mod log;
 mod memtable;
 pub mod metrics;
@@ -132,6 +132,7 @@ pub mod snapshot;
 pub mod spool;
 pub mod staging;
 pub mod state_store;
+pub mod transaction;
 mod versions;
 pub mod view;
 pub mod watermark;
@@ -139,7 +140,7 @@ pub mod watermark;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::state::StateError;
+use strongroom_rows::StateError;
 
 /// A failure of this node's storage: of its disk or of this program, never of a caller.
 #[derive(Debug, thiserror::Error)]
@@ -220,7 +221,7 @@ pub enum StoreError {
         path.display()
     )]
     Newer { path: PathBuf, what: &'static str, found: u32, supported: u32 },
-    /// A row could not be read while an entry was applied.
+    /// A row could not be read.
     #[error(transparent)]
     State(#[from] StateError),
     /// An earlier failure ended applying.
@@ -282,12 +283,12 @@ pub fn with_advice(error: &io::Error) -> String {
 
 impl StoreError {
     /// Makes an error out of one of the file system, for `map_err`.
-    fn io(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+    pub fn io(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Self + Copy {
         move |source| Self::Io { action, path: path.to_owned(), source }
     }
 
     /// For bytes by [`format`](self::format) that a newer release wrote.
-    fn newer(path: &Path, what: &'static str, found: u8) -> Self {
+    pub fn newer(path: &Path, what: &'static str, found: u8) -> Self {
         Self::Newer { path: path.to_owned(), what, found: found.into(), supported: format::VERSION.into() }
     }
 
@@ -297,7 +298,7 @@ impl StoreError {
     }
 
     /// Whether the database cannot be relied on any more.
-    fn is_of_the_database(&self) -> bool {
+    pub fn is_of_the_database(&self) -> bool {
         matches!(self, Self::Base(_) | Self::Damaged(_))
     }
 

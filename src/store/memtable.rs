@@ -4,7 +4,7 @@
 //! one; the others are sealed. A generation ends with an entry. It keeps the [versions](super::versions) of
 //! its rows, so a reader keeps the state at its index while applying goes on.
 //!
-//! The only row of a table (the keyring, the policy) is read all the time. The memtable always holds it, or
+//! The only row of a table is read all the time. The memtable always holds it, or
 //! that there is none, even if the database has the same. The same goes for every row whose key within its
 //! table is empty.
 
@@ -50,6 +50,26 @@ impl MemtableRows {
             return Some(self.only.get(&key[0]).cloned());
         }
         self.generations.iter().find_map(|(rows, entries)| read(rows).get(key, *entries))
+    }
+
+    /// Lays `changes` over the rows. The memtable itself does not get them.
+    pub fn cover(&mut self, changes: &Changes) {
+        self.generations.push_front(Default::default());
+        self.push(changes);
+    }
+
+    /// Adds the changes of one entry to the newest generation. Returns their approximate memory, in bytes.
+    fn push(&mut self, changes: &Changes) -> usize {
+        for (key, change) in changes.iter().filter(|(key, _)| is_only_row(key)) {
+            match change {
+                Some(value) => self.only.insert(key[0], Bytes::copy_from_slice(value)),
+                None => self.only.remove(&key[0]),
+            };
+        }
+        let (newest, entries) = &mut self.generations[0];
+        let bytes = newest.write().unwrap_or_else(PoisonError::into_inner).push(changes);
+        *entries += 1;
+        bytes
     }
 
     /// The first changed row in `range`.
@@ -167,18 +187,9 @@ impl Memtable {
         if changes.is_empty() {
             return;
         }
-        let MemtableRows { only, generations } = Arc::make_mut(&mut self.rows);
-        let (active, entries) = &mut generations[0];
-        let bytes = active.write().unwrap_or_else(PoisonError::into_inner).push(changes);
-        *entries += 1;
+        let bytes = Arc::make_mut(&mut self.rows).push(changes);
         self.active_bytes += bytes;
         self.bytes += bytes;
-        for (key, change) in changes.iter().filter(|(key, _)| is_only_row(key)) {
-            match change {
-                Some(value) => only.insert(key[0], value.clone()),
-                None => only.remove(&key[0]),
-            };
-        }
     }
 
     /// Ends the active generation at `upto`, the state after the last entry. Returns its number.

@@ -70,7 +70,7 @@ pub struct StateWork {
 label! {
     /// Who reads the state.
     Reader, "reader" {
-        /// A log entry, while it is applied.
+        /// The leader while it decides, and every replica while it applies an entry.
         Apply = "apply",
         /// The census, while it follows changes.
         Census = "census",

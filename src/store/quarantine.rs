@@ -12,8 +12,6 @@ use super::note::{Note, NoteValue};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cause {
-    /// A committed entry cannot be applied: the state lacks a row that another one refers to.
-    Apply,
     /// A majority of the voters has another digest at the same index.
     Differs,
     /// The rows on this disk do not match their digest.
@@ -48,7 +46,6 @@ pub struct Quarantine {
 impl fmt::Display for Quarantine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.cause {
-            Cause::Apply => f.write_str("a change could not be applied to its database"),
             Cause::Differs => f.write_str("its data differs from that of the other nodes"),
             Cause::Scrub => f.write_str("its database failed an integrity check"),
             Cause::Unreadable => f.write_str("its record of an earlier quarantine cannot be read"),

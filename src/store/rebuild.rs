@@ -2,14 +2,15 @@
 
 use strongroom_values::ids::LogPosition;
 
+use super::StoreError;
 use super::applied::Applied;
 use super::database::Database;
 use super::database_dir::{DAMAGED, DatabaseDir, REPLACED};
 use super::log::Log;
 use super::memtable::Changes;
+use super::replaced::{HasMore, StoredRows};
 use super::shared::OpenDatabase;
 use super::snapshot::{SnapshotFile, Snapshots};
-use super::{StoreError, replaced};
 
 /// Rows written to a fresh database at once.
 const LOAD_BATCH_ROWS: usize = 256;
@@ -26,6 +27,7 @@ pub(super) fn use_or_rebuild(
     current: Result<Option<OpenDatabase>, StoreError>,
     snapshots: &Snapshots,
     log: &Log,
+    has_more: HasMore,
 ) -> Result<OpenDatabase, StoreError> {
     let snapshot = snapshots.newest();
     let durable = snapshot.as_ref().map_or_else(Applied::default, |file| file.applied().clone());
@@ -68,7 +70,7 @@ pub(super) fn use_or_rebuild(
     let (number, database) = dir.create()?;
     load(&database, snapshot.as_ref())?;
     if let Some(old) = old {
-        keep_if_it_has_more(dir, &old, &database, u64::MAX)?;
+        keep_if_it_has_more(dir, &old, &database, u64::MAX, has_more)?;
     }
     dir.switch_to(number)?;
     if !dir.settle_kept(before)? {
@@ -77,18 +79,16 @@ pub(super) fn use_or_rebuild(
     OpenDatabase::new(database, durable)
 }
 
-/// Keeps `old`, the database in use, beside its replacement `new` if it has keys or revocations of entries up to `upto` that
-/// `new` lacks: nobody else may have them.
+/// Keeps `old`, the database in use, beside its replacement `new` if it [has more](HasMore): nobody else may have that.
 pub(super) fn keep_if_it_has_more(
     dir: &DatabaseDir,
     old: &Database,
     new: &Database,
     upto: u64,
+    has_more: HasMore,
 ) -> Result<(), StoreError> {
     let new = new.clone();
-    match old.read_apart(move |old| {
-        Ok(replaced::has_more_keys(old, &new, upto)? || replaced::has_more_changes(old, &new, upto)?)
-    }) {
+    match old.read_apart(move |old| has_more(&StoredRows(old), &StoredRows(&new), upto)) {
         Ok(false) => Ok(()),
         Ok(true) => {
             tracing::error!(

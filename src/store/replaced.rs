@@ -1,32 +1,44 @@
-//! Old states with keys or revocations that their replacement lacks.
+//! Old states with rows that their replacement lacks.
 //!
-//! Applied entries are committed, and keys are never deleted. So if a new state lacks a key that the old one
-//! has, the cluster lost that key. The old state stays beside the database (`base/replaced-<n>`) until the
-//! `raft` module has restored the lost keys (see
-//! `raft::disk_loss::salvage` in the node). It takes as much disk as it did in use.
+//! Applied entries are committed. So if a new state lacks something that is never deleted, the cluster has lost it. The
+//! old state then stays beside the database (`base/replaced-<n>`) until the node has given that back. It takes as much
+//! disk as it did in use.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::audit::{AuditRecord, Heads};
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::salvage::is_ending;
-use strongroom_domain::state::Table;
-use strongroom_domain::state::rows::{ONLY_ROW, number_key};
+use bytes::Bytes;
 
 use super::database::Database;
 use super::database_dir::{DatabaseDir, REPLACED};
 use super::directory::DataDir;
 use super::files::{entries, sync_dir, unless_gone};
 use super::shared::{OpenDatabase, SharedState};
-use super::view::{View, row_key};
-use super::{StoreError, format, removal};
+use super::view::{View, short_key};
+use super::{StoreError, removal};
 
 /// Memory of sled's cache for such a state. It is read once, from one end to the other.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 /// Extension of a folder that is being removed.
 const GIVEN_UP: &str = "given-up";
+
+/// Whether the entries up to the index `upto` have left something in the state `old` that must not be lost, and that `new` lacks.
+pub type HasMore = fn(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError>;
+
+/// The rows of a database that is being replaced, or of its replacement.
+pub struct StoredRows<'a>(pub(super) &'a Database);
+
+impl StoredRows<'_> {
+    /// The value under `key`, if there is one.
+    pub fn get(&self, table: u8, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.0.get(&short_key(table, key))
+    }
+
+    /// The keys and values of a table, in order. Each key begins with the table's number.
+    pub fn table(&self, table: u8) -> impl Iterator<Item = Result<(Bytes, Bytes), StoreError>> {
+        self.0.range(vec![table]..vec![table + 1])
+    }
+}
 
 /// An old state.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,7 +60,7 @@ impl Replaced {
         &self.path
     }
 
-    /// Opens it for reading. Blocks. Its rows may be damaged: compare each key with its fingerprint.
+    /// Opens it for reading. Blocks. Its rows may be damaged.
     pub fn view(&self) -> Result<View, StoreError> {
         let database = Database::open(&self.path, CACHE_BYTES)?;
         if let Err(error) = database.read_apart(Database::redo) {
@@ -65,44 +77,6 @@ impl Replaced {
     pub fn remove(&self) -> Result<(), StoreError> {
         removal::remove_dir(&self.path).or_else(unless_gone).map_err(StoreError::io("removing", &self.path))
     }
-}
-
-/// Whether `old` has a key of an entry up to `upto` that `new` lacks, or holds with another secret.
-pub(super) fn has_more_keys(old: &Database, new: &Database, upto: u64) -> Result<bool, StoreError> {
-    let table = Table::Key as u8;
-    let keys = |database: &Database| database.range(vec![table]..vec![table + 1]);
-    let secret = |value: &[u8]| format::decode::<KeyRecord>(value).map(|key| key.fingerprint);
-    let mut kept = keys(new).peekable();
-    for row in keys(old) {
-        let (id, key) = row?;
-        while kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other < id)).is_some() {}
-        match kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other == id)) {
-            Some(Ok((_, same))) if same == key || secret(&same).ok() == secret(&key).ok() => {}
-            _ if format::decode::<KeyRecord>(&key).is_ok_and(|key| key.position.index > upto) => {}
-            _ => return Ok(true),
-        }
-    }
-    Ok(false)
-}
-
-/// Whether `old` has audited an enrolment or the end of a right in an entry up to `upto`, and `new` has not.
-pub(super) fn has_more_changes(old: &Database, new: &Database, upto: u64) -> Result<bool, StoreError> {
-    let Some(heads) = old.get(&row_key::<Heads>(ONLY_ROW))? else { return Ok(false) };
-    let last = format::decode::<Heads>(&heads).map_or(0, |heads| heads.audit.sequence);
-    for sequence in (1..=last).rev() {
-        let key = row_key::<AuditRecord>(&number_key(sequence));
-        // Each record covers those before it.
-        let Some(record) =
-            old.get(&key)?.filter(|record| new.get(&key).ok().flatten().as_ref() != Some(record))
-        else {
-            break;
-        };
-        let Ok(AuditRecord { position, event, .. }) = format::decode(&record) else { continue };
-        if position.index <= upto && (is_ending(&event) || event.kind() == EventKind::Enrolment) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// Makes the database one of the [`Replaced`]. The next start rebuilds it from the snapshot and the log. Blocks.

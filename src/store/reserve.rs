@@ -56,7 +56,7 @@ pub fn refill(data_dir: &Path) -> Result<(), StoreError> {
 
 /// The two spare files for one file that must be replaceable on a full disk.
 #[derive(Debug)]
-pub(crate) struct Spares {
+pub struct Spares {
     directory: PathBuf,
     files: [PathBuf; 2],
     /// The space for each.
@@ -64,6 +64,7 @@ pub(crate) struct Spares {
 }
 
 impl Spares {
+    /// The spares in `directory`, of so many `bytes` each.
     pub fn in_directory(directory: &Path, bytes: u64) -> Self {
         Self {
             directory: directory.to_owned(),

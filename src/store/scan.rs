@@ -11,7 +11,6 @@ use std::ops::{Bound, RangeBounds};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use strongroom_domain::state::Table;
 
 use super::StoreError;
 use super::database::{Database, Slice};
@@ -149,8 +148,7 @@ impl Iterator for Scan<'_> {
 pub(super) const EVERYTHING: KeyRange = (Bound::Unbounded, Bound::Unbounded);
 
 /// The rows of one table, whose number is the first byte of each key.
-pub(super) fn table(table: Table) -> KeyRange {
-    let number = table as u8;
+pub(super) fn table(number: u8) -> KeyRange {
     (Bound::Included(vec![number]), Bound::Excluded(vec![number + 1]))
 }
 

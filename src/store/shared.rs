@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_util::mutex::lock;
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
+use super::changed::ChangedKeys;
 use super::database::Database;
 use super::digest::{Digest, RECENT_MAX};
 use super::memtable::{Changes, Generation, Memtable, changed_bytes};
@@ -57,7 +57,7 @@ struct CurrentState {
     /// `None` once closed.
     database: Option<Database>,
     memtable: Memtable,
-    changed: ChangedRows,
+    changed: ChangedKeys,
     /// The digests after the last entries, the newest last.
     recent: VecDeque<Digest>,
     /// The failure that ended applying, if there was one.
@@ -72,7 +72,7 @@ impl CurrentState {
             applied,
             database: Some(database),
             memtable: Memtable::new(only_rows),
-            changed: ChangedRows::default(),
+            changed: ChangedKeys::default(),
             recent: VecDeque::new(),
             failure: None,
             suspicion: None,
@@ -141,9 +141,7 @@ impl SharedState {
         self.work.written_bytes.inc_by(changed_bytes(&effect.changes) as u64);
         let mut state = self.lock();
         state.memtable.put(&effect.changes);
-        for (table, key) in effect.changes.keys().filter_map(|key| key.split_first()) {
-            state.changed.note(*table, key);
-        }
+        effect.changes.keys().for_each(|key| state.changed.note(key));
         state.applied = effect.applied;
         if state.recent.len() == RECENT_MAX {
             state.recent.pop_front();
@@ -159,7 +157,7 @@ impl SharedState {
         true
     }
 
-    pub fn take_changes(&self) -> Result<(ChangedRows, View), StoreError> {
+    pub fn take_changes(&self) -> Result<(ChangedKeys, View), StoreError> {
         let mut state = self.lock();
         let view = state.view(&self.work)?.of(Reader::Census);
         Ok((state.changed.take(), view))

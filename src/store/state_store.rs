@@ -11,30 +11,28 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use strongroom_domain::command::{Command, Reply};
-use strongroom_domain::latest::Answer;
-use strongroom_domain::reports::kept::ChangedRows;
-use strongroom_domain::state::Table;
-use strongroom_domain::state::cache::Cached;
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;
 use strongroom_values::ids::LogPosition;
 use tokio::sync::oneshot;
 
-use super::applied::{Applied, Effect};
+use super::applied::Applied;
+use super::changed::ChangedKeys;
 use super::compaction::{Compaction, CompactionLimits};
 use super::database_dir::DatabaseDir;
+use super::decision::Decision;
 use super::digest::Digest;
 use super::export::RowSink;
 use super::flusher::{Done, Flusher, FlusherTask};
-use super::format::{self, Payload};
+use super::format::Payload;
 use super::log::Log;
 use super::rebuild::{open_current, use_or_rebuild};
+use super::replaced::HasMore;
 use super::scan::ScanLimits;
 use super::scrub::Scrub;
 use super::shared::SharedState;
 use super::snapshot::{SnapshotFile, Snapshots};
-use super::view::{Transaction, View};
+use super::view::{View, check_follows};
 use super::{StoreError, database};
 use crate::metrics::{Reader, SnapshotAction, StateStoreMetrics, StateWork};
 
@@ -136,7 +134,8 @@ impl StateStore {
     /// Opens the state in `dir`. Blocks; after a power loss it reads the whole database.
     ///
     /// A database that is damaged, older than the newest snapshot, or at an entry that `log` does not hold is
-    /// rebuilt from that snapshot. The log is applied from there.
+    /// rebuilt from that snapshot. The log is applied from there. A database that is replaced, now or later, is kept if it
+    /// `has_more` than its replacement.
     ///
     /// # Errors
     /// [`StoreError::Unrecoverable`] if the log begins behind the snapshot: the state has to come from a
@@ -146,8 +145,9 @@ impl StateStore {
         options: &StateStoreOptions,
         snapshots: Snapshots,
         log: &Log,
+        has_more: HasMore,
     ) -> Result<Self, StoreError> {
-        Self::open_beside(dir, options, || Ok(snapshots), log)
+        Self::open_beside(dir, options, || Ok(snapshots), log, has_more)
     }
 
     /// As [`StateStore::open`], while another thread opens the `snapshots`. With a large fleet, opening sled and hashing the
@@ -157,6 +157,7 @@ impl StateStore {
         options: &StateStoreOptions,
         snapshots: impl FnOnce() -> Result<Snapshots, StoreError> + Send,
         log: &Log,
+        has_more: HasMore,
     ) -> Result<Self, StoreError> {
         let mut database_dir = DatabaseDir::open(dir, options.cache_bytes)?;
         let (current, snapshots) = std::thread::scope(|threads| {
@@ -164,7 +165,7 @@ impl StateStore {
             (open_current(&database_dir), snapshots.join())
         });
         let snapshots = snapshots.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        let opened = use_or_rebuild(&mut database_dir, current, &snapshots, log)?;
+        let opened = use_or_rebuild(&mut database_dir, current, &snapshots, log, has_more)?;
         let database = opened.database.clone();
         let shared =
             Arc::new(SharedState::new(opened, options.overlay_max_bytes, options.generation_max_bytes));
@@ -173,6 +174,7 @@ impl StateStore {
             database,
             compaction: Compaction::new(options.compaction_limits),
             dir: database_dir,
+            has_more,
             scrub: Scrub::new(),
             drain_every: options.drain_every,
             metrics: options.metrics.clone(),
@@ -249,9 +251,9 @@ impl StateStore {
         self.0.shared.view()
     }
 
-    /// The rows of machines that have changed since the last call, and the state right after those changes. Only one reader
+    /// The rows that have changed since the last call, and the state right after those changes. Only one reader
     /// can follow them.
-    pub fn take_changes(&self) -> Result<(ChangedRows, View), StoreError> {
+    pub fn take_changes(&self) -> Result<(ChangedKeys, View), StoreError> {
         self.0.shared.take_changes()
     }
 
@@ -267,18 +269,13 @@ impl StateStore {
         self.reads_at_once() && !self.0.shared.is_memtable_over(APPLIES_AT_ONCE_MAX_PERCENT)
     }
 
-    /// Applies the entry at `position` and returns the reply to each command. Blocks: it may read the disk,
-    /// and waits while the memtable is full.
+    /// Applies the entry at `position`. Blocks: it may read the disk, and waits while the memtable is full.
     ///
     /// # Errors
     /// After any error this replica must stop applying; no part of the entry took effect.
-    /// [`StoreError::Entry`] if this release does not understand the entry, or it does not follow the last
-    /// one; [`StoreError::State`] if the storage fails; [`StoreError::Stopped`] if it failed before.
-    pub fn apply_and_answer(
-        &self,
-        position: LogPosition,
-        payload: Payload<'_>,
-    ) -> Result<Vec<Answer>, StoreError> {
+    /// [`StoreError::Entry`] if the entry does not follow the last one; [`StoreError::Base`] or
+    /// [`StoreError::Damaged`] if the storage fails; [`StoreError::Stopped`] if it failed before.
+    pub fn apply(&self, position: LogPosition, payload: Payload) -> Result<(), StoreError> {
         let _one_at_a_time = lock(&self.0.applying);
         let _guard = ApplyPanicGuard(self);
         let began = Instant::now();
@@ -286,19 +283,16 @@ impl StateStore {
         if applied.is_ok() {
             self.0.metrics.apply.observe(began.elapsed());
         }
-        if let Err(error @ (StoreError::State(_) | StoreError::Base(_) | StoreError::Damaged(_))) = &applied {
+        if let Err(error) = &applied
+            && error.is_of_the_database()
+        {
             self.distrust(error.to_string());
         }
         applied
     }
 
-    /// As [`StateStore::apply_and_answer`], with only the replies.
-    pub fn apply(&self, position: LogPosition, payload: Payload<'_>) -> Result<Vec<Reply>, StoreError> {
-        Ok(self.apply_and_answer(position, payload)?.into_iter().map(|answer| answer.reply).collect())
-    }
-
-    /// Ends applying. Without this, an orderly stop would vouch for a database that could not be read.
-    fn distrust(&self, reason: String) {
+    /// Ends applying, after a row could not be read. Without this, an orderly stop would vouch for the database.
+    pub fn distrust(&self, reason: String) {
         self.0.shared.fail(reason);
         // If the flusher is gone, it has distrusted the database itself.
         drop(self.order(|flusher, _| {
@@ -307,39 +301,22 @@ impl StateStore {
         }));
     }
 
-    fn apply_next(&self, position: LogPosition, payload: Payload<'_>) -> Result<Vec<Answer>, StoreError> {
+    fn apply_next(&self, position: LogPosition, payload: Payload) -> Result<(), StoreError> {
         let mut applied = self.0.shared.wait_for_space()?;
-        // A skipped entry would be missing from this replica for ever, and from every snapshot it writes.
-        let follows = |last: LogPosition| {
-            let next = last.index + 1;
-            position > last && (position.index == next || (!self.0.every_entry && position.index > next))
-        };
-        if !applied.position.is_none_or(follows) {
-            let reason = format!(
-                "it is out of sequence, because the last applied entry is {}. Restart the node, and report \
-                 a bug if the error persists",
-                applied.index()
-            );
-            return Err(StoreError::Entry { index: position.index, reason });
-        }
-        let mut transaction = Transaction::over(self.view()?.of(Reader::Apply));
-        let mut replies = Vec::new();
+        check_follows(applied.position, position, &payload, self.0.every_entry)?;
+        let mut decision = None;
         match payload {
             Payload::Blank => {}
-            Payload::Commands(commands) => {
-                let mut state = Cached::new(&mut transaction);
-                for bytes in commands {
-                    replies.push(decode_command(position, bytes)?.apply(&mut state, position)?);
-                }
-            }
+            Payload::Decision(decided) => decision = Some(decided),
             Payload::Membership(bytes) => applied.membership = Some((position, bytes.to_vec())),
         }
-        let effect: Effect = transaction.finish(applied, position)?;
+        let changes = decision.iter().flat_map(Decision::changes);
+        let effect = self.view()?.of(Reader::Apply).effect(changes, applied, position)?;
         if self.0.shared.commit(effect) {
             // Nobody waits for it.
             self.order(|flusher, _| flusher.write_sealed(flusher.shared.newest_sealed()))?;
         }
-        Ok(replies)
+        Ok(())
     }
 
     /// Writes all that is applied by now to the database.
@@ -366,11 +343,11 @@ impl StateStore {
     /// [`StoreError::Base`], [`StoreError::Busy`], [`StoreError::Closed`].
     pub async fn export<S: RowSink + 'static>(
         &self,
-        tables: &'static [Table],
+        tables: Vec<u8>,
         mut sink: S,
     ) -> Result<(S, Applied), StoreError> {
         self.ask(move |flusher, done| {
-            let upto = flusher.export(tables, &mut sink, &|| done.is_closed())?;
+            let upto = flusher.export(&tables, &mut sink, &|| done.is_closed())?;
             Ok((sink, upto))
         })
         .await
@@ -421,24 +398,18 @@ impl StateStore {
     /// Applies the entries of `log` from here up to and including `upto`.
     fn replay(&self, upto: Option<LogPosition>, log: &Log) -> Result<Digest, StoreError> {
         let end = upto.map_or(0, |position| position.index + 1);
-        loop {
-            let next = self.applied_index() + 1;
-            if next >= end {
-                return Ok(self.digest());
-            }
-            let records = log.read_blocking(next, end, REPLAY_MAX_BYTES).map_err(StoreError::Log)?;
-            if records.is_empty() {
-                return Err(StoreError::Entry {
-                    index: next,
-                    reason:
-                        "the entry is missing. Check the disk, and replace the node if the error persists \
+        for entry in log.entries(self.applied_index() + 1, end, REPLAY_MAX_BYTES) {
+            let (position, record) = entry.map_err(StoreError::Log)?;
+            self.apply_next(position, Payload::of_entry(position, &record)?)?;
+        }
+        match self.applied_index() + 1 {
+            next if next >= end => Ok(self.digest()),
+            next => Err(StoreError::Entry {
+                index: next,
+                reason: "the entry is missing. Check the disk, and replace the node if the error persists \
                          (see \"Replace a node\" in the manual)"
-                            .to_owned(),
-                });
-            }
-            for (position, record) in records {
-                self.apply_next(position, decode_payload(position, &record)?)?;
-            }
+                    .to_owned(),
+            }),
         }
     }
 
@@ -543,22 +514,4 @@ impl Drop for Handle {
             drop(flusher.join());
         }
     }
-}
-
-/// The payload of the entry at `position`. Its proposer and leader could read it, so if this node cannot, the
-/// entry is not damaged but newer than this release.
-fn decode_payload(position: LogPosition, record: &[u8]) -> Result<Payload<'_>, StoreError> {
-    Payload::decode(record)
-        .map_err(|error| StoreError::Entry { index: position.index, reason: error.to_string() })
-}
-
-fn decode_command(position: LogPosition, bytes: &[u8]) -> Result<Command, StoreError> {
-    format::decode_command(bytes).map_err(|error| StoreError::Entry {
-        index: position.index,
-        reason: format!(
-            "a newer release wrote it, and this release ({}) is too old to read it ({error}). Install the \
-             release that the other nodes run",
-            env!("CARGO_PKG_VERSION")
-        ),
-    })
 }

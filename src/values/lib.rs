@@ -15,6 +15,7 @@
 //! | [`tally`] | counts of recent events, for limits |
 //! | [`times`], [`typed`], [`json`], [`text`] | times, typed names, JSON documents and text files, as input |
 //! | [`digest`], [`named!`], [`order`] | hashes of several fields, enums whose values have names, and sorting |
+//! | [`mutation`] | rules that are broken on purpose, for tests |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -27,6 +28,7 @@ pub mod json;
 pub mod key_state;
 pub mod limits;
 pub mod lineage;
+pub mod mutation;
 mod named;
 pub mod order;
 pub mod refusal;

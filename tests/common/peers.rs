@@ -71,7 +71,6 @@ pub async fn every_peer_call(client: &mut PeerClient) -> Vec<(&'static str, Resu
         ("transfer_leader", client.transfer_leader(Envelope::default()).await.map(drop)),
         ("install_snapshot", client.install_snapshot(stream::empty()).await.map(drop)),
         ("propose_many", client.propose_many(ProposeManyRequest::default()).await.map(drop)),
-        ("propose", client.propose(Envelope::default()).await.map(drop)),
         ("read_index", client.read_index(ReadIndexRequest {}).await.map(drop)),
         ("change_membership", client.change_membership(ForwardedChange::default()).await.map(drop)),
         ("digests", client.digests(DigestsRequest::default()).await.map(drop)),

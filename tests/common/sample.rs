@@ -3,7 +3,6 @@
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Escrow, Initialize, Reveal};
-use strongroom_node::raft::types::EncodedCommands;
 use strongroom_values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
@@ -17,11 +16,6 @@ pub fn command(request: u64, role: Role, name: &str, action: Action) -> Command 
         source: Source { node: 1, address: "192.0.2.7".to_owned() }.into(),
         action: action.into(),
     }
-}
-
-/// The bytes of a command as a node of this release proposes it.
-pub fn encoded(command: &Command) -> Vec<u8> {
-    EncodedCommands::one(command).0[0].to_vec()
 }
 
 /// The action that creates a cluster.

@@ -8,6 +8,7 @@ use openraft::storage::StorageHelper;
 use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::apply;
+use strongroom_node::raft::consensus::decide::decide;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_node::raft::types::TypeConfig;
 use strongroom_store::StoreError;
@@ -15,7 +16,8 @@ use strongroom_store::directory::DataDir;
 use strongroom_store::format::Payload;
 use strongroom_store::log::LogOptions;
 use strongroom_store::policy::SnapshotPolicy;
-use strongroom_store::state_store::StateStoreOptions;
+use strongroom_store::state_store::{StateStore, StateStoreOptions};
+use strongroom_store::view::View;
 use strongroom_values::ids::LogPosition;
 use tempfile::TempDir;
 
@@ -88,23 +90,26 @@ impl Node {
         replies
     }
 
-    /// Appends and fsyncs an entry.
-    pub async fn append(&self, position: LogPosition, commands: &[Vec<u8>]) {
+    /// Decides `commands` behind all entries of the log, and appends and fsyncs their entry.
+    pub async fn append(&self, position: LogPosition, commands: &[&Command]) -> (Payload, Vec<Reply>) {
+        let view = self.storage.state_store.view().unwrap();
+        let next = view.position().map_or(0, |applied| applied.index + 1);
+        let pending = self.storage.log.read(next, position.index, usize::MAX).await.unwrap();
+        let view = view.after(pending.iter().map(|(at, record)| (*at, Payload::decode(record).unwrap())));
+        let (payload, replies) = decided(view.unwrap(), position, commands);
         let (tell, told) = tokio::sync::oneshot::channel();
-        let entries = vec![(position, payload(commands).encode())];
+        let entries = vec![(position, payload.encode())];
         self.storage.log.append(entries, move |result| drop(tell.send(result))).await.unwrap();
         told.await.unwrap().unwrap();
+        (payload, replies)
     }
 
     async fn apply_at(&self, position: LogPosition, commands: &[&Command]) -> Vec<Reply> {
-        let bytes: Vec<_> = commands.iter().copied().map(crate::sample::encoded).collect();
-        self.append(position, &bytes).await;
+        let (payload, replies) = self.append(position, commands).await;
         self.storage.log.save_committed(position).await.unwrap();
         let state_store = self.storage.state_store.clone();
-        tokio::task::spawn_blocking(move || state_store.apply(position, payload(&bytes)))
-            .await
-            .unwrap()
-            .unwrap()
+        tokio::task::spawn_blocking(move || state_store.apply(position, payload)).await.unwrap().unwrap();
+        replies
     }
 
     /// Escrows keys `from` up to `to`, each by a request of its own.
@@ -121,9 +126,17 @@ impl Node {
     }
 }
 
-/// An entry of these encoded commands.
-pub fn payload(commands: &[Vec<u8>]) -> Payload<'_> {
-    Payload::Commands(commands.iter().map(|command| &command[..]).collect())
+/// The entry that a leader with the state `view` makes of `commands`, and their replies.
+pub fn decided(view: View, position: LogPosition, commands: &[&Command]) -> (Payload, Vec<Reply>) {
+    let (decision, answers) = decide(&view, position, commands).unwrap();
+    assert_eq!(answers.len(), commands.len());
+    (Payload::Decision(decision), answers.into_iter().map(|answer| answer.reply).collect())
+}
+
+/// Decides and applies `command` as the entry `index`, without the log. Blocks.
+pub fn apply_unlogged(state_store: &StateStore, index: u64, command: &Command) -> Result<(), StoreError> {
+    let position = LogPosition { term: 1, index };
+    state_store.apply(position, decided(state_store.view()?, position, &[command]).0)
 }
 
 /// Every row of every table is the same, none is missing and none too many.

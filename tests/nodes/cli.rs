@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 use strongroom_client::CALL_TIMEOUT;
-use strongroom_domain::mutation::{self, Mutation};
+use strongroom_values::mutation::{self, Mutation};
 use tempfile::TempDir;
 
 use crate::common::{program, without_settings};
@@ -194,7 +194,7 @@ fn usage_errors_exit_with_2_and_help_with_0() {
     }
 }
 
-/// See `src/domain/mutation.rs`. A build without the feature `mutations` ignores the variable.
+/// See `src/values/mutation.rs`. A build without the feature `mutations` ignores the variable.
 #[test]
 fn only_a_build_with_mutations_obeys_the_mutation_variable() {
     for named in Mutation::ALL.map(Mutation::name).into_iter().chain(["nonsense"]) {

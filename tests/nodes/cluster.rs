@@ -5,12 +5,12 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use strongroom_domain::state::memory::Memory;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_protocol::proto::{Consistency, NodeStatus};
 use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest};
+use strongroom_rows::Tables as _;
 use strongroom_store::directory::DataDir;
-use strongroom_store::format::{self, Payload};
+use strongroom_store::format::Payload;
 use strongroom_values::ids::{NodeId, Role};
 
 use crate::common::steps::signal;
@@ -330,18 +330,18 @@ async fn assert_database_is_a_replay(data: &Path) -> u64 {
     let data = DataDir::open_or_create(data).expect("nobody has it open");
     let storage = Storage::open(&data, StorageOptions::default()).await.expect("it opens");
     let applied = storage.state_store.applied();
-    let mut replay = Memory::new();
+    let mut replay = std::collections::BTreeMap::new();
     let entries = storage.log.read(0, applied.index() + 1, usize::MAX).await.expect("read");
     assert_eq!(entries.len() as u64, applied.index() + 1, "nothing of the log is purged");
-    for (position, record) in &entries {
-        if let Payload::Commands(commands) = Payload::decode(record).expect("decodes") {
-            for bytes in commands {
-                let command = format::decode_command(bytes).expect("decodes");
-                command.apply(&mut replay, *position).expect("in memory");
-            }
+    for (_, record) in &entries {
+        if let Payload::Decision(decision) = Payload::decode(record).expect("decodes") {
+            replay.extend(decision.rows().map(|(key, value)| (key.to_vec(), value.map(<[u8]>::to_vec))));
         }
     }
     let view = storage.state_store.view().expect("it is open");
-    assert_eq!(rows::differ(&view, &replay, applied.rows), None);
+    for (key, value) in &replay {
+        assert_eq!(view.get(key[0], &key[1..]).expect("read").as_deref(), value.as_deref());
+    }
+    assert_eq!(replay.values().flatten().count() as u64, applied.rows);
     applied.index()
 }

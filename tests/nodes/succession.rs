@@ -3,11 +3,9 @@
 use std::fs;
 
 use strongroom_client::ClientError;
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::command::{Action, Command, Escrow};
+use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
+use strongroom_domain::command::Escrow;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_node::seal::{Keyring, NodeKey};
@@ -15,7 +13,7 @@ use strongroom_protocol::proto::peer::{HandOverRequest, Introduction};
 use strongroom_protocol::proto::{ClusterFork, ClusterOrigin, FindRequest, StatusResponse};
 use strongroom_store::format;
 use strongroom_trail::ChainHead;
-use strongroom_values::ids::{ClusterId, LogPosition, NodeId, RequestId, Timestamp};
+use strongroom_values::ids::{ClusterId, LogPosition, NodeId, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
@@ -171,16 +169,9 @@ fn unapplied_escrow() -> Unapplied {
         fingerprint: Fingerprint([7; 32]),
         user: None,
     };
-    let command = Command {
-        request: RequestId(Uuid::max()),
-        at: Timestamp(1),
-        by: "spiffe://acme/importer/import".parse().expect("an identity"),
-        source: Source { node: 2, address: String::new() }.into(),
-        action: Grown::Released(Action::Escrow(escrow)),
-    };
-    let mut unapplied = Unapplied::default();
-    unapplied.collect(LogPosition::default(), &command);
-    unapplied
+    let by = "spiffe://acme/importer/import".parse().expect("an identity");
+    let key = escrow.to_record(KeyState::Active, &by, Timestamp(1), LogPosition::default());
+    Unapplied { keyrings: Vec::new(), keys: vec![UnappliedKey { key, is_salvaged: false }] }
 }
 
 /// Three members with the backup `saved`, and `spare` hosts whose addresses they do not know.

@@ -7,17 +7,13 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use strongroom_client::Deposit;
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::command::{Action, Command as Entry};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::growth::Grown;
-use strongroom_domain::testing::logged;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_store::directory::{DIRECTORY_FORMAT, DataDir};
-use strongroom_store::format::{self, Payload, VERSION};
-use strongroom_values::ids::{LogPosition, NodeId, RequestId, Timestamp};
+use strongroom_store::format::{Payload, VERSION};
+use strongroom_values::ids::{LogPosition, NodeId};
 
 use crate::common::*;
 
@@ -252,7 +248,7 @@ async fn a_log_with_entries_of_a_newer_format_is_refused() {
     let stopped = Stopped::new().await;
     let storage = stopped.storage().await;
     let last = storage.log.state().expect("read").last.expect("entries");
-    let mut record = Payload::Commands(vec![b"whatever a newer release writes"]).encode();
+    let mut record = Payload::Blank.encode();
     record[0] += 1;
     let next = LogPosition { index: last.index + 1, ..last };
     storage.log.append(vec![(next, record)], drop).await.expect("appended");
@@ -288,31 +284,4 @@ async fn a_database_of_a_newer_format_is_refused_and_not_set_aside() {
     assert!(aside.is_empty(), "{aside:?}");
     assert_eq!(bump(-1), rows);
     stopped.assert_starts().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_command_of_a_newer_release_stops_the_replica_and_says_why() {
-    let stopped = Stopped::new().await;
-    let storage = stopped.storage().await;
-    let last = storage.log.state().expect("read").last.expect("entries");
-    let command = Entry {
-        request: RequestId(uuid::Uuid::new_v4()),
-        at: Timestamp(1),
-        by: "spiffe://test/node/1".parse().expect("an identity"),
-        source: Source { node: 1, address: String::new() }.into(),
-        action: Grown::Released(Action::RaiseFeatureLevel(FeatureLevel(2))),
-    };
-    let mut bytes = format::encode(&logged(&command));
-    // The action stands last: which, and the level.
-    let which = bytes.len() - 2;
-    bytes[which] = 200;
-    let next = LogPosition { index: last.index + 1, ..last };
-    let record = Payload::Commands(vec![&bytes]).encode();
-    storage.log.append(vec![(next, record)], drop).await.expect("appended");
-    storage.close().await.expect("closed");
-    drop(storage);
-    let said = stopped.refuses(1);
-    for part in [&format!("change {}", next.index), "is too old to read it"] {
-        assert!(said.contains(part), "{said:?} does not say {part:?}");
-    }
 }

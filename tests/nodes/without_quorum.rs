@@ -15,12 +15,12 @@ use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge}
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
+use strongroom_node::disk::journal::{Journal, JournalError};
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
 use strongroom_protocol::proto::{
     Consistency, FindRequest, MembershipChange, RemoveMember, ReplaceMember, StatusResponse,
 };
-use strongroom_store::journal::{Journal, JournalError};
 use strongroom_store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{JournalPlace, LogPosition, NodeId, RequestId, Timestamp};

@@ -1,16 +1,11 @@
-//! Applies committed commands to the state. Every replica applies the same entries in the same order and must
-//! reach the same rows. So nothing here depends on anything but the state, the command and its place in the
-//! log.
+//! Applies commands to the state. The leader does this once, and the log carries the rows that have changed. Nothing
+//! here depends on anything but the state, the command and the place of its entry in the log.
 //!
-//! A wrong command is answered with a [`Refusal`], the same on every replica. If the storage fails, the
-//! replica gets a [`StateError`] and stops.
+//! A wrong command is answered with a [`Refusal`]. If a row cannot be read, the caller gets a [`StateError`].
 //!
 //! Commands are safe to send twice. A repeated escrow is answered from the stored key. For a command that leaves an
 //! audit record, the reply is remembered under the request id (`requests.rs`), so that a retry gets the first reply and
 //! leaves no second record.
-//!
-//! Replicas of two releases run side by side. So a change to the effect of a command, or to the text of a stored
-//! refusal, needs a new [feature level](crate::state::features). `legacy.rs` explains how the old rule is kept.
 
 mod access;
 mod audit;
@@ -78,14 +73,13 @@ use crate::state::{RowsExt as _, State, StateError, StateExt as _};
 pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;
 
 impl Command {
-    /// Applies this command, which is in the log entry at `position`.
+    /// Applies this command, for the log entry at `position`.
     ///
     /// The command takes effect at its timestamp or at that of the last applied command, whichever is later. The clocks
     /// of proposers differ, but time in the log must never go backwards.
     ///
     /// # Errors
-    /// [`StateError`] if the storage fails or a row is missing. The replica must stop, and drop what this call
-    /// wrote.
+    /// [`StateError`] if the storage fails or a row is missing. The caller must drop what this call wrote.
     pub fn apply(&self, state: &mut dyn State, position: LogPosition) -> Result<Answer, StateError> {
         // The commands of one entry share a cache, so that they decode the policy and the keyring only once.
         if state.cache().is_none() {
@@ -378,9 +372,9 @@ fn check_count(field: &str, count: usize, max: usize) -> Result<(), Invalid> {
 
 /// Why applying a command ended early.
 pub(crate) enum ApplyError {
-    /// The storage failed: the replica stops.
+    /// A row cannot be read.
     Failed(StateError),
-    /// The command is refused: every replica answers so.
+    /// The command is refused.
     Refused(Refusal),
     /// Like `Refused`, with a typed reason that callers can match on.
     Denied(Denial),

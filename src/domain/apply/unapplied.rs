@@ -1,33 +1,32 @@
 //! Recovers keys from log entries that were never applied, because Raft truncated them or earlier entries are lost.
 //!
-//! Such a key may have been acknowledged, so it must not be lost. It may also have been refused, so it must not count
-//! as a key of its computer unless that is certain. Every uncertain key is therefore salvaged as disputed. Access to
-//! the other keys is decided as for every salvaged key.
+//! Such a key may have been acknowledged, so it must not be lost. But its entry may never have been committed, and what
+//! else that entry said about the key is not salvaged. So it must not count as a key of its computer unless that is certain.
+//! Every uncertain key is salvaged as disputed. Access to the other keys is decided as for every salvaged key.
 //!
 //! The user named in an entry is dropped: that person or the computer may have been erased since, and an erasure leaves
 //! no trace in the state. The device or the import supplies the user again when it resends the key, which also stops
 //! the key being withheld.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::LogPosition;
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::package_bytes;
 use strongroom_values::tally::DAY_MS;
 
 use super::missing;
+use crate::access::MachineAccess;
 use crate::access::names::speaks_for;
 use crate::cluster::KeyringRecord;
-use crate::command::filing::Filing;
-use crate::command::{Action, Command, Escrow, SalvagedKey};
+use crate::command::SalvagedKey;
 use crate::keys::KeyRecord;
-use crate::keys::sources::SecretRecord;
-use crate::latest::AddedAction;
-use crate::policy::{Operation, allows};
+use crate::keys::sources::{KeySources, SecretRecord};
+use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::growth::Grown;
 use crate::state::{Rows, StateError};
 
-/// The keys found in unapplied commands, and the keyrings that may decrypt them.
+/// The keys found in unapplied entries, and the keyrings that may decrypt them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unapplied {
     /// The oldest first.
@@ -36,103 +35,56 @@ pub struct Unapplied {
     pub keys: Vec<UnappliedKey>,
 }
 
-/// One key found in an unapplied command.
+/// One key found in an unapplied entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnappliedKey {
-    /// The key as the command would have stored it.
+    /// The key as the entry would have stored it.
     pub key: KeyRecord,
-    /// The command was itself a salvage, so the cluster has accepted the key before.
-    is_salvaged: bool,
+    /// The entry is known to be a salvage, so the cluster has accepted the key before.
+    pub is_salvaged: bool,
+}
+
+/// The rows about keys that one log entry writes.
+#[derive(Debug, Default)]
+pub struct EntryRows {
+    /// New and changed keys.
+    pub keys: Vec<KeyRecord>,
+    /// What imports have said about keys.
+    pub sources: Vec<KeySources>,
+    /// The devices and users of computers.
+    pub access: Vec<MachineAccess>,
+    /// A new keyring.
+    pub keyring: Option<KeyringRecord>,
 }
 
 impl Unapplied {
-    /// Adds the keys and the keyring of the command at `position`.
-    pub fn collect(&mut self, position: LogPosition, command: &Command) {
-        self.collect_keyring(command);
-        let action = match &command.action {
-            Grown::Released(action) => action,
-            Grown::Added(added) => match *added {
-                AddedAction::MoveNode(_) | AddedAction::ReportAgent { .. } => return,
-                AddedAction::HandedOverKeys(ref keys) => return self.collect_salvaged(keys),
-                AddedAction::SalvageChanges { .. } => return,
-                AddedAction::RequireApproval(_) | AddedAction::Escalate(_) | AddedAction::LiftBlock(_) => {
-                    return;
-                }
-                AddedAction::AskMany(_) | AddedAction::RevealMany(_) | AddedAction::JoinSources { .. } => {
-                    return;
-                }
-                AddedAction::ImportAccounts(_) | AddedAction::StoreRevokingList(..) => return,
-                #[cfg(test)]
-                crate::latest::AddedAction::Example(_) => return,
-            },
-        };
-        let offered = |escrow: &Escrow, state| {
-            // Access to a key from a device that chose its own name depends on which device sent it, and a salvage does
-            // not store that.
-            let state = if command.source.device().is_some() { KeyState::Disputed } else { state };
-            let key = escrow.to_record(state, &command.by, command.at, position);
-            UnappliedKey { key, is_salvaged: false }
-        };
-        // The import may be wrong, and undoing it would not reach a salvaged key.
-        let imported = |escrow| offered(escrow, KeyState::Disputed);
-        match action {
-            Action::Escrow(escrow) => self.keys.push(offered(escrow, KeyState::Active)),
-            Action::EscrowPending(escrow) => self.keys.push(offered(escrow, KeyState::Pending)),
-            Action::Filing(Filing::Escrow(escrow, state), _) => self.keys.push(offered(escrow, *state)),
-            Action::EscrowMany(keys) => self.keys.extend(keys.iter().map(|key| imported(&key.escrow))),
-            Action::ImportKeys(keys) => self.keys.extend(keys.iter().map(|key| imported(&key.escrow))),
-            Action::Filing(Filing::ImportKeys(keys), _) => {
-                self.keys.extend(keys.iter().map(|(key, _)| imported(&key.escrow)));
-            }
-            Action::Salvage(keys) => self.collect_salvaged(keys),
-            _ => {}
-        }
+    /// Adds the keys and the keyring of an entry.
+    pub fn collect(&mut self, EntryRows { keys, sources, access, keyring }: EntryRows) {
+        self.keyrings.extend(keyring);
+        let imported =
+            sources.iter().filter(|sources| sources.claims.iter().any(|claim| claim.import.is_some()));
+        let imported = BTreeSet::from_iter(imported.map(|sources| sources.key_id));
+        let with_devices =
+            access.iter().filter(|access| !access.devices.is_empty() || !access.withheld.is_empty());
+        let with_devices = BTreeSet::from_iter(with_devices.map(|access| &access.machine));
+        self.keys.extend(keys.into_iter().map(|key| {
+            // The import may be wrong, and undoing it would not reach a salvaged key. Access to a key from a device that
+            // chose its own name depends on which device sent it, and a salvage does not store that.
+            let is_uncertain = imported.contains(&key.id) || with_devices.contains(&key.machine);
+            let state = if is_uncertain { disputed(key.state) } else { key.state };
+            UnappliedKey { key: KeyRecord { state, ..key }, is_salvaged: false }
+        }));
     }
 
-    fn collect_salvaged(&mut self, keys: &[SalvagedKey]) {
-        self.keys.extend(keys.iter().map(|found| UnappliedKey { key: found.key.clone(), is_salvaged: true }));
-    }
-
-    /// Adds the keyring of a command, if it has one.
-    pub fn collect_keyring(&mut self, command: &Command) {
-        let action = match &command.action {
-            Grown::Released(action) => action,
-            Grown::Added(added) => match *added {
-                AddedAction::MoveNode(_) | AddedAction::ReportAgent { .. } => return,
-                AddedAction::HandedOverKeys(_) | AddedAction::SalvageChanges { .. } => return,
-                AddedAction::RequireApproval(_) | AddedAction::Escalate(_) | AddedAction::LiftBlock(_) => {
-                    return;
-                }
-                AddedAction::AskMany(_) | AddedAction::RevealMany(_) | AddedAction::JoinSources { .. } => {
-                    return;
-                }
-                AddedAction::ImportAccounts(_) | AddedAction::StoreRevokingList(..) => return,
-                #[cfg(test)]
-                crate::latest::AddedAction::Example(_) => return,
-            },
-        };
-        let keyring = match action {
-            Action::Initialize(first) => &first.keyring,
-            Action::AdmitNode(admit) => &admit.keyring,
-            Action::RemoveNode(remove) => &remove.keyring,
-            Action::RecoverCluster(recover) => &recover.keyring,
-            Action::RotateKeyring(keyring)
-            | Action::DropDataKeys(keyring)
-            | Action::ChangeRecipients(_, Some(keyring)) => keyring,
-            _ => return,
-        };
-        self.keyrings.push(keyring.clone());
-    }
-
-    /// Marks all keys as disputed, for when the state that their commands would have been applied to is unknown.
+    /// Marks all keys as disputed, for when the state that their entries would have been applied to is unknown.
     pub fn dispute(&mut self) {
         self.keys.iter_mut().for_each(|offered| offered.key.state = disputed(offered.key.state));
     }
 }
 
 impl UnappliedKey {
-    /// The key in the form in which it should be salvaged into `rows`. `None` if `rows` already has the key, if the key
-    /// was purged, or if its sender may not escrow keys.
+    /// The key in the form in which it should be salvaged into `rows`. `None` if `rows` already has the key, or if the
+    /// key was purged.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -141,12 +93,8 @@ impl UnappliedKey {
         let Some(id) = missing(rows, key.id, &key.fingerprint, package_bytes(&key.sealed_package))? else {
             return Ok(None);
         };
+        // A sender that may not act for the computer now may have been allowed to when its key was acknowledged.
         let is_allowed = *is_salvaged || speaks_for(rows, &key.escrowed_by, Operation::Escrow, &key.machine)?;
-        // A device that may not act for the computer now may have been allowed to when its key was acknowledged. So the
-        // key is dropped only if the sender's role never escrows keys.
-        if !is_allowed && !allows(key.escrowed_by.role, Operation::Escrow) {
-            return Ok(None);
-        }
         let secret = SecretRecord::read(rows, key.fingerprint)?;
         if secret.is_purged() {
             return Ok(None);
@@ -190,16 +138,18 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::command::BatchedEscrow;
-    use crate::command::filing::Correction;
+    use crate::command::filing::{Correction, Filing};
+    use crate::command::{Action, BatchedEscrow, Escrow};
     use crate::state::features::FeatureLevel;
-    use crate::testing::{TestReplica, command, escrow};
+    use crate::state::memory::Memory;
+    use crate::testing::{TestReplica, cut_off, escrow};
 
-    /// The state in which the key of a command is offered to `replica`.
+    /// The state in which `replica` is offered the key that another leader has stored for a command.
     fn offered(replica: &TestReplica, role: Role, action: Action) -> Option<KeyState> {
-        let mut found = Unapplied::default();
-        found.collect(LogPosition::default(), &command(99, role, action));
-        found.keys[0].judged(&replica.state).unwrap().map(|found| found.key.state)
+        let mut other = TestReplica::new(FeatureLevel::VERSION_0_2);
+        other.apply(role, action);
+        let found = cut_off(&Memory::new(), &other.state);
+        found.keys.first()?.judged(&replica.state).unwrap().map(|found| found.key.state)
     }
 
     #[test]
@@ -209,8 +159,7 @@ mod tests {
         let direct = |replica: &TestReplica, escrow| offered(replica, Role::Importer, Action::Escrow(escrow));
         assert_eq!(direct(&replica, escrow(1)), None, "it is stored");
         assert_eq!(direct(&replica, escrow(2)), Some(KeyState::Active));
-        let by = |role| offered(&replica, role, Action::Escrow(escrow(2)));
-        assert_eq!([by(Role::Agent), by(Role::Auditor)], [Some(KeyState::Disputed), None]);
+        assert_eq!(offered(&replica, Role::Auditor, Action::Escrow(escrow(2))), None, "it was refused");
 
         let other_secret = Escrow { fingerprint: Fingerprint([9; 32]), ..escrow(1) };
         let machine = "PC-0002".parse().unwrap();

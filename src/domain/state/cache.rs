@@ -146,6 +146,13 @@ fn key_of(table: u8, key: &[u8]) -> Key {
     whole
 }
 
+impl<S> Cached<S> {
+    /// The rows behind the cache.
+    pub fn inner(&self) -> &S {
+        &self.inner
+    }
+}
+
 impl<S: Deref<Target: Rows>> Rows for Cached<S> {
     fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         self.inner.value(table, key)
@@ -171,9 +178,9 @@ impl<S: Deref<Target: Rows>> Rows for Cached<S> {
 }
 
 impl<S: DerefMut<Target: State>> State for Cached<S> {
-    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool) {
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode) {
         debug_assert!(self.inner.cache().is_none(), "the inner cache would miss this write");
-        self.inner.write(table, key, row, is_new);
+        self.inner.write(table, key, row);
     }
 
     fn remove(&mut self, table: Table, key: &[u8]) {

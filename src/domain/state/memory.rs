@@ -110,10 +110,14 @@ impl Rows for Memory {
         ROWS_READ.set(ROWS_READ.get() + values.len() as u64);
         Ok(values)
     }
+
+    fn scope(&self) -> Option<&dyn super::Visibility> {
+        None
+    }
 }
 
 impl State for Memory {
-    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool) {
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode) {
         let mut value = Vec::new();
         row.encode_into(&mut value);
         let stored = Stored {
@@ -121,8 +125,7 @@ impl State for Memory {
             #[cfg(test)]
             json_reader: row.json_reader(),
         };
-        let before = self.tables.entry(table).or_default().insert(key.to_vec(), stored);
-        assert!(!is_new || before.is_none(), "a row of table {table:?} that was to be new is there");
+        self.tables.entry(table).or_default().insert(key.to_vec(), stored);
     }
 
     fn remove(&mut self, table: Table, key: &[u8]) {

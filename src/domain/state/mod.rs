@@ -1,6 +1,6 @@
 //! The replicated state as apply and lookups see it: typed rows in tables of ordered keys.
 //!
-//! The store implements [`Rows`] and [`State`], which deal in bytes. The rules take them as trait objects, so they are compiled
+//! [`Rows`] and [`State`] deal in bytes, and any [`Tables`] are such rows. The rules take them as trait objects, so they are compiled
 //! once, and read and write typed rows through [`RowsExt`] and [`StateExt`]. Each topic declares its own types of [`Row`]; only
 //! the numbers of the [tables](Table) are listed here.
 //!
@@ -17,7 +17,6 @@
 
 pub mod cache;
 pub(crate) mod decision;
-pub mod encoding;
 pub mod features;
 pub mod growth;
 #[cfg(any(test, feature = "testing"))]
@@ -29,6 +28,8 @@ mod typed;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+pub use strongroom_rows::{StateError, encoding};
+use strongroom_rows::{Tables, TablesMut};
 use strongroom_values::ids::MachineId;
 
 use self::cache::Cache;
@@ -76,6 +77,24 @@ pub trait Rows {
     }
 
     /// What limits the reader to some computers, if anything does.
+    fn scope(&self) -> Option<&dyn Visibility>;
+}
+
+impl<T: Tables> Rows for T {
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        self.get(table as u8, key)
+    }
+
+    fn values(
+        &self,
+        table: Table,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        self.range(table as u8, prefix, after, limit)
+    }
+
     fn scope(&self) -> Option<&dyn Visibility> {
         None
     }
@@ -90,19 +109,24 @@ pub trait Visibility {
     fn shows(&self, machine: &MachineId) -> Result<bool, StateError>;
 }
 
-/// The state while one entry is applied. Reads see the writes before them, and all writes take effect together. Only
+/// The state while commands are applied. Reads see the writes before them, and all writes take effect together. Only
 /// [`StateExt`] calls these methods: it is what keeps the cache current.
 pub trait State: Rows {
-    /// Writes `row` under `key`. `is_new` promises that the key is not taken.
-    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool);
+    /// Writes `row` under `key`.
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode);
     /// Removes the row under `key`, if there is one.
     fn remove(&mut self, table: Table, key: &[u8]);
 }
 
-/// A failure of the storage, never a fault of the command. The replica must stop applying.
-#[derive(Debug, thiserror::Error)]
-#[error("the database cannot be read: {0}")]
-pub struct StateError(#[from] pub Box<dyn std::error::Error + Send + Sync>);
+impl<T: TablesMut> State for T {
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode) {
+        self.set(table as u8, key, &|bytes| row.encode_into(bytes));
+    }
+
+    fn remove(&mut self, table: Table, key: &[u8]) {
+        self.unset(table as u8, key);
+    }
+}
 
 /// A table of the state. The number is its prefix on disk and never changes meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

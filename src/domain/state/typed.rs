@@ -91,13 +91,21 @@ impl RowsExt for dyn State + '_ {
 pub trait StateExt: State {
     /// Writes a row, replacing the one with its key.
     fn put<R: Row>(&mut self, row: &R) {
-        put(self, row, false);
+        let key = row.key();
+        if let Some(cache) = self.cache() {
+            cache.written(&key, row);
+        }
+        self.write(R::TABLE, &key, row);
     }
 
-    /// Writes a row whose key is not taken, which saves the store a look. If the key were taken, the digest of the state would be
-    /// wrong from then on. Builds with debug assertions check it.
+    /// Writes a row whose key cannot be taken. Builds with debug assertions check that.
     fn put_new<R: Row>(&mut self, row: &R) {
-        put(self, row, true);
+        debug_assert!(
+            !matches!(self.value(R::TABLE, &row.key()), Ok(Some(_))),
+            "a row of table {:?} that was to be new is there",
+            R::TABLE
+        );
+        self.put(row);
     }
 
     /// Removes the row under `key`, if there is one, together with its [added fields](growth::AddedRow).
@@ -177,14 +185,6 @@ fn is_hidden<R: Row>(scope: Option<&dyn Visibility>, row: Option<&R>) -> Result<
         (Some(scope), Some(machine)) => Ok(!scope.shows(machine)?),
         _ => Ok(false),
     }
-}
-
-fn put<R: Row>(state: &mut (impl State + ?Sized), row: &R, is_new: bool) {
-    let key = row.key();
-    if let Some(cache) = state.cache() {
-        cache.written(&key, row);
-    }
-    state.write(R::TABLE, &key, row, is_new);
 }
 
 fn remove(state: &mut (impl State + ?Sized), table: Table, key: &[u8]) {

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use crate::disk::remains::Remains;
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
-use strongroom_store::remains::Remains;
 use strongroom_store::snapshot::SnapshotRows;
 use strongroom_values::ids::{Identity, Role};
 use tempfile::TempDir;

@@ -16,7 +16,6 @@ use strongroom_protocol::proto::peer::{
     ProveCustodyResponse, ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, RelayRequest,
     RelayResponse, SnapshotChunk,
 };
-use strongroom_store::format;
 use strongroom_values::ids::NodeId;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
@@ -141,12 +140,6 @@ impl PeerService for Service {
         Ok(Response::new(ProposeManyResponse { outcomes }))
     }
 
-    async fn propose(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let caller = self.authorize_member(&request)?;
-        let committed = self.commit_for(&caller, request.into_inner().body).await?;
-        Ok(Response::new(Envelope { body: format::encode(&committed).into(), ..Envelope::default() }))
-    }
-
     async fn read_index(
         &self,
         request: Request<ReadIndexRequest>,
@@ -240,7 +233,7 @@ impl Service {
     /// Commits an encoded command that `caller` forwards.
     async fn commit_for(&self, caller: &PeerCaller, body: Bytes) -> Result<Committed, Status> {
         let command = Forwarded::decode(body)?;
-        check_source(caller, command.source)?;
+        check_source(caller, command.source())?;
         Ok(self.node.commit_forwarded(command).await?)
     }
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use crate::disk::journal::JournalError;
 use strongroom_domain::latest::Denial;
 use strongroom_domain::reports::lookup::LookupError;
 use strongroom_domain::state::StateError;
 use strongroom_protocol::wording;
 use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
-use strongroom_store::journal::JournalError;
 use strongroom_store::quarantine::Quarantine;
 use strongroom_util::error::chain;
 use strongroom_values::ids::{Invalid, NodeId};

@@ -22,21 +22,6 @@ pub enum StopReason {
          the lost keys"
     )]
     Forked,
-    /// A committed entry cannot be applied to this node's state, and no other member could provide a state.
-    #[error(
-        "the database of this node is damaged: the cluster's change number {index} cannot be applied to it \
-         ({failure}), and no other node provided a correct copy ({reason}). Start the other nodes and then \
-         this one, or replace this node with `strongroom member invite --replace ID` or `strongroom member \
-         replace` (see \"Replace a node\" in the manual)"
-    )]
-    Inapplicable {
-        /// Index of the entry.
-        index: u64,
-        /// Why the entry cannot be applied.
-        failure: String,
-        /// Why no other member could provide a state.
-        reason: String,
-    },
     /// This node has been quarantined so long that its log has outgrown its limit.
     #[error(
         "this node is quarantined and could not be repaired before its backlog of changes grew to {} MiB \

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::disk::journal::{JournalStats, OWN_ENTRIES_MAX};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{CertificateKind, Urgency, WebCertificate};
-use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
 use strongroom_store::metrics::StateWork;
 use strongroom_values::ids::Timestamp;
 

@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::disk::remains::Remains;
 use strongroom_config::{Config, IdentityFile};
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::reports::lookup;
-use strongroom_store::remains::Remains;
 use strongroom_util::private_file;
 
 use super::ServerError;

@@ -32,7 +32,6 @@ use strongroom_config::{Config, DirectorySettings, NodeLimits, TrustedProxies};
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Initialize, Reply};
 use strongroom_domain::latest::{Credential, Source};
-use strongroom_domain::mutation;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, WebTls};
 use strongroom_store::directory::{DataDir, Owner};
@@ -42,6 +41,7 @@ use strongroom_store::state_store::StateStoreOptions;
 use strongroom_store::{StoreError, reserve};
 use strongroom_util::net;
 use strongroom_values::ids::{ClusterId, Identity, RequestId, Role};
+use strongroom_values::mutation;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -137,7 +137,7 @@ struct Claimed<S = StorageOptions> {
 async fn assemble(config: &Config) -> Result<(Node, Tls, OwnCredential), ServerError> {
     mutation::announce();
     let Claimed { tls, directory, key, options, storage } = claim(config)?;
-    let storage = open_storage(config.node_id, &directory, storage, &tls, &options.metrics.raft).await?;
+    let storage = open_storage(config.node_id, &directory, storage, &tls).await?;
     recover::refuse_unfinished(&directory, &storage)?;
     let own = credential::own(config, &key)?;
     let node = Node::start(options, directory, storage, tls.clone(), key).await?;

@@ -8,7 +8,7 @@ use strongroom_domain::command::{Command, Reply, ResealedKey};
 use strongroom_domain::latest::{Answer, Denial};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_store::view::Transaction;
+use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::LogPosition;
 use tokio::time::Instant;
 

@@ -62,7 +62,6 @@ use std::time::Duration;
 pub use error::{ErrorKind, ServiceError};
 pub use serving::{NodeStreams, RequestStream, ResponseStream};
 use strongroom_domain::command::{Command, Reply};
-use strongroom_domain::mutation::Mutation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::reports::waiting::WaitingExemptions;
@@ -74,6 +73,7 @@ use strongroom_protocol::tls::Tls;
 use strongroom_protocol::tls::ca::DeviceAuthority;
 use strongroom_store::view::View;
 use strongroom_values::ids::NodeId;
+use strongroom_values::mutation::Mutation;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::disk::journal::OWN_ENTRIES_MAX;
 use strongroom_domain::policy::document::WithoutQuorum;
-use strongroom_store::journal::OWN_ENTRIES_MAX;
 use strongroom_util::task::spawn_blocking;
 use tokio::sync::Semaphore;
 

@@ -11,7 +11,8 @@ use strongroom_protocol::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, Consistency, KeyInUse, RotationKey, RotationRequest,
     RotationResponse, ShowKeyStatesRequest,
 };
-use strongroom_store::view::{Transaction, View};
+use strongroom_store::transaction::Transaction;
+use strongroom_store::view::View;
 use strongroom_values::ids::{Invalid, KeyId, Timestamp};
 use strongroom_values::key_state::KeyState;
 

@@ -18,12 +18,6 @@ tonic::include_proto!("strongroom.v1");
 /// The messages and the service between nodes.
 pub mod peer {
     tonic::include_proto!("strongroom.v1.peer");
-
-    impl AsRef<[u8]> for ForwardedCommand {
-        fn as_ref(&self) -> &[u8] {
-            &self.body
-        }
-    }
 }
 
 /// The public services' descriptors, for gRPC reflection.

@@ -4,17 +4,13 @@ use std::fs;
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
-use strongroom_domain::command::{Action, Escrow, Reply};
-use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::testing;
-use strongroom_domain::testing::apply;
-use strongroom_values::ids::{LogPosition, Role};
+use strongroom_rows::Tables as _;
+use strongroom_values::ids::LogPosition;
 use tempfile::TempDir;
 
 use super::*;
 use crate::block::BLOCK_MAX_BYTES;
 use crate::shared::{OpenDatabase, SharedState};
-use crate::view::Transaction;
 
 /// Distance between two cuts: shorter than the records.
 const STEP_BYTES: usize = 24;
@@ -191,24 +187,16 @@ fn cut_off_anywhere_a_write_is_there_with_its_position_or_not_at_all() {
 }
 
 #[test]
-fn the_first_key_of_a_new_machine_is_stored_without_reading_a_block() {
-    let root = tempfile::tempdir().unwrap();
-    let database = Database::open(root.path(), 1024 * 1024).unwrap();
+fn new_rows_are_looked_for_and_applied_without_reading_a_block() {
+    let (_root, database) = empty();
     database.filter.complete_before(None);
+    let rows = |name: &str| Changes::from([(format!("\x07{name}\0part").into(), Some("value".into()))]);
+    database.write(&rows("known"), &Applied::default()).unwrap();
     let opened = OpenDatabase::new(database.clone(), Applied::default()).unwrap();
-    let shared = SharedState::new(opened, usize::MAX, usize::MAX);
-    let apply = |index: u64, role, action| {
-        let (mut rows, position) = (Transaction::over(shared.view()?), LogPosition { term: 1, index });
-        let reply = apply(&mut rows, position, &testing::command(index.into(), role, action))?;
-        shared.commit(rows.finish(shared.applied(), position)?);
-        Ok::<_, StoreError>(reply)
-    };
-    apply(1, Role::Node, testing::initialize(1)).unwrap();
-    apply(2, Role::Node, Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_2)).unwrap();
+    let view = SharedState::new(opened, usize::MAX, usize::MAX).view().unwrap();
     database.db.insert(LAST_BOUND, "no block").unwrap();
 
-    let escrow =
-        |number| Action::Escrow(Escrow { user: r"CORP\jane".parse().ok(), ..testing::escrow(number) });
-    assert!(matches!(apply(3, Role::Importer, escrow(1)), Ok(Reply::Escrowed(_))));
-    assert!(apply(4, Role::Importer, escrow(2)).is_err(), "the keys of a known machine are looked for");
+    let apply = |name| view.effect(rows(name).into_iter(), Applied::default(), LogPosition::default());
+    assert!(apply("new").is_ok() && view.range(7, b"new\0", None, 9).unwrap().is_empty());
+    assert!(apply("known").is_err() && view.range(7, b"known\0", None, 9).is_err());
 }

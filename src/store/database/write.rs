@@ -22,7 +22,7 @@ use aws_lc_rs::digest::{Context, SHA256, digest};
 use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 use sled::Batch;
-use strongroom_domain::mutation::Mutation;
+use strongroom_values::mutation::Mutation;
 
 use super::{APPLIED_KEY, Database};
 use crate::applied::Applied;

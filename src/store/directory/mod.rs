@@ -42,10 +42,8 @@ use uuid::Uuid;
 use super::files::{create_dir, lock_file, read_if_present, write_durably};
 use super::{StoreError, format};
 
-/// The layout that is written, and the newest one that is opened. Raise it when rows or log records change
-/// before the first release: the formats within do not show such a change. From the first release on, layouts
-/// are pinned (see [`mod@format`]).
-pub const DIRECTORY_FORMAT: u32 = 3;
+/// The layout that is written, and the newest one that is opened. From format 4 on, log entries hold rows.
+pub const DIRECTORY_FORMAT: u32 = 4;
 /// The oldest layout that is opened. Data of builds before the first release cannot be read: one of its rows
 /// could be mistaken for another, or stop this node and every other at some later entry.
 const DIRECTORY_FORMAT_OLDEST: u32 = 3;
@@ -153,6 +151,18 @@ impl DataDir {
         let owner = read_owner(path)?;
         let has_log = path.join(LOG_DIRECTORY).is_dir();
         Ok(Some(Inspection { storage, owner, has_log }))
+    }
+
+    /// Notes that the directory has today's format, so that older releases refuse it before they have touched a file.
+    /// Durable when this returns.
+    ///
+    /// # Errors
+    /// As [`DataDir::open_or_create`].
+    pub fn raise_format(&self) -> Result<(), StoreError> {
+        if read_identity(&self.path)?.is_some_and(|identity| identity.format < DIRECTORY_FORMAT) {
+            write_identity(&self.path, self.storage)?;
+        }
+        Ok(())
     }
 
     /// Makes `owner` the owner of this directory for good, unless it has one.
@@ -416,7 +426,7 @@ impl Space {
 }
 
 /// Bytes that this process can still write to the file system of `path`.
-pub(super) fn free_bytes(path: &Path) -> Result<u64, StoreError> {
+pub fn free_bytes(path: &Path) -> Result<u64, StoreError> {
     Space::of(path).map(|space| space.free)
 }
 

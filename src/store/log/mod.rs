@@ -17,6 +17,7 @@
 //! - *Memory.* Payloads of the open chunk always stay in memory, so the chunk size bounds memory too.
 
 mod chunks;
+pub mod rewrite;
 pub mod scan;
 mod settle;
 mod shared;
@@ -31,9 +32,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::{Config, RaftLog};
-use strongroom_domain::mutation::Mutation;
 use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::{LogPosition, NodeId};
+use strongroom_values::mutation::Mutation;
 
 use self::settle::settle;
 use self::shared::{SharedLog, holds, next_index, state_of};
@@ -253,6 +254,25 @@ impl Log {
         max_bytes: usize,
     ) -> io::Result<Vec<(LogPosition, Bytes)>> {
         self.0.read_range(from, to, max_bytes)
+    }
+
+    /// The entries from the index `from` up to, but not including, `to`, read about `batch_bytes` at a time. It ends
+    /// after an error. Blocks.
+    pub fn entries(
+        &self,
+        from: u64,
+        to: u64,
+        batch_bytes: usize,
+    ) -> impl Iterator<Item = io::Result<(LogPosition, Bytes)>> {
+        let mut next = Some(from);
+        let batches = std::iter::from_fn(move || match self.read_blocking(next.take()?, to, batch_bytes) {
+            Ok(batch) => {
+                next = Some(batch.last()?.0.index + 1);
+                Some(Vec::from_iter(batch.into_iter().map(Ok)))
+            }
+            Err(error) => Some(vec![Err(error)]),
+        });
+        batches.flatten()
     }
 
     /// The last entry, unless all are purged. Blocks.

@@ -33,24 +33,29 @@ const ENTRY_MIN_BYTES: usize = ENTRY_HEADER_BYTES + 2 + CHECKSUM_BYTES;
 #[derive(Debug, Default)]
 pub struct ScannedLog {
     /// The entries in the order of their indices. There may be gaps.
-    pub(crate) entries: Vec<ScannedEntry>,
+    pub entries: Vec<ScannedEntry>,
     /// Entries that Raft has cut off.
-    pub(crate) cut_off: Vec<(LogPosition, Bytes)>,
+    pub cut_off: Vec<(LogPosition, Bytes)>,
     /// Entries with a wrong checksum. Most of their bytes are right.
-    pub(crate) damaged: Vec<(LogPosition, Bytes)>,
-    pub(crate) vote: Option<StoredVote>,
-    pub(crate) committed: Option<LogPosition>,
+    pub damaged: Vec<(LogPosition, Bytes)>,
+    /// The last vote.
+    pub vote: Option<StoredVote>,
+    /// The last entry that is known to be committed.
+    pub committed: Option<LogPosition>,
     /// The last entry that is known to have been there.
-    pub(crate) last: Option<LogPosition>,
+    pub last: Option<LogPosition>,
     /// Bytes behind the last of `entries` are unreadable, and may have held any number of entries.
-    pub(crate) has_lost_end: bool,
+    pub has_lost_end: bool,
     /// What could not be read.
-    pub(crate) faults: Vec<String>,
+    pub faults: Vec<String>,
 }
 
+/// An entry whose checksum is right.
 #[derive(Debug)]
-pub(crate) struct ScannedEntry {
+pub struct ScannedEntry {
+    /// Its place in the log.
     pub position: LogPosition,
+    /// Its encoded payload.
     pub record: Bytes,
     /// Unreadable bytes before it may have replaced earlier entries, even if no index is missing.
     pub follows_loss: bool,

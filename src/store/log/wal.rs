@@ -8,7 +8,7 @@ use raft_log::codeq::{Decode, Encode};
 use strongroom_values::ids::LogPosition;
 
 use super::StoredVote;
-use crate::format::VALUE_MAX_BYTES;
+use crate::decision::RECORD_MAX_BYTES;
 
 /// Our log ids, votes and payloads for raft-log.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
@@ -160,7 +160,7 @@ impl Encode for EntryBytes {
     fn encode<W: Write>(&self, mut writer: W) -> io::Result<usize> {
         let length = u32::try_from(self.0.len())
             .ok()
-            .filter(|_| self.0.len() <= VALUE_MAX_BYTES)
+            .filter(|_| self.0.len() <= RECORD_MAX_BYTES)
             .ok_or_else(|| invalid(format!("an entry of {} bytes is too large for the log", self.0.len())))?;
         writer.write_all(&length.to_be_bytes())?;
         writer.write_all(&(!length).to_be_bytes())?;
@@ -176,7 +176,7 @@ impl Decode for EntryBytes {
             return Err(invalid("the length of an entry is damaged".to_owned()));
         }
         let length = length as usize;
-        if length > VALUE_MAX_BYTES {
+        if length > RECORD_MAX_BYTES {
             // The checksum comes after the record: a damaged length must not make us allocate.
             return Err(invalid(format!(
                 "an entry is damaged: it claims an impossible length of {length} bytes"

@@ -4,27 +4,24 @@
 //!
 //! 1. Note that the node is recovering: it may have forgotten entries and votes, so it must not vote in the
 //!    old cluster.
-//! 2. Keep the keys of entries that are given up, and save the newest whole state as a snapshot. *Crash:* the log is
-//!    still damaged, and the repair begins again.
+//! 2. The caller keeps what it needs of the entries that are given up. Save the newest whole state as a snapshot.
+//!    *Crash:* the log is still damaged, and the repair begins again.
 //! 3. Write a new log that begins at the snapshot, and exchange the two folders in one step. *Crash before the
 //!    exchange:* as after step 2.
 //! 4. Write the identity again.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
-use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::reports::lookup;
 use strongroom_values::ids::LogPosition;
 use uuid::Uuid;
 
-use super::Remains;
+use super::WholeState;
 use crate::StoreError;
-use crate::cut_off::CutOff;
 use crate::directory::DataDir;
-use crate::files::{remove_durably, sync_dir};
+use crate::files::remove_durably;
+use crate::log::StoredVote;
+use crate::log::rewrite::NewLog;
 use crate::log::scan::ScannedLog;
-use crate::log::{Log, LogOptions, StoredVote};
 use crate::note::NoteValue as _;
 use crate::snapshot::Snapshots;
 use crate::watermark::{RecoveringNote, Shortfall};
@@ -32,79 +29,55 @@ use crate::watermark::{RecoveringNote, Shortfall};
 /// Prefix of the folder that a damaged log is kept in.
 const DAMAGED_LOG: &str = "log.damaged-";
 
-impl Remains {
-    /// Repairs the directory, whose identity is `storage`. Entries behind [`Remains::position`] are given up, apart
-    /// from their keys. Blocks, in a process that does nothing else.
-    pub async fn repair(self, storage: Uuid) -> Result<(), StoreError> {
-        let Self { state, position, lacks_entries, mut unapplied, log, states, directory, .. } = self;
-        let directory = directory.expect(super::NO_DIRECTORY).open_to_repair(storage)?;
+/// A repair after its first step.
+pub struct Repair {
+    /// The directory, open for writing.
+    pub directory: DataDir,
+}
+
+impl Repair {
+    /// Begins the repair of `directory`, which is open for reading, and whose identity is `storage`.
+    pub fn begin(directory: DataDir, storage: Uuid) -> Result<Self, StoreError> {
+        let directory = directory.open_to_repair(storage)?;
         let recovering = RecoveringNote::open(&directory.recovering_note())?;
         if recovering.current().is_none() {
             recovering.set(Shortfall::UNREADABLE)?;
         }
+        Ok(Self { directory })
+    }
+
+    /// Replaces `log`, if it is damaged, by its entries from `state` up to `last`. Blocks, in a process that does nothing else.
+    pub async fn finish(
+        self,
+        log: ScannedLog,
+        state: &WholeState,
+        last: Option<LogPosition>,
+    ) -> Result<(), StoreError> {
+        let Self { directory } = self;
         if log.is_damaged() {
-            if lacks_entries {
-                unapplied.keyrings.extend(lookup::keyring(&state)?);
-                CutOff::of(&directory).write(&without_repeats(unapplied))?;
-            }
-            let saved = &states.newest.applied;
-            if saved.position.is_some() {
-                Snapshots::open(&directory.snapshots())?.write(saved, states.newest.view.database.rows())?;
+            let purged = state.applied.position;
+            if purged.is_some() {
+                Snapshots::open(&directory.snapshots())?.write(&state.applied, state.view.database.rows())?;
             }
             // The disk has damaged one file, so the database is read through before it is used.
             if directory.database().is_dir() {
                 remove_durably(&directory.database().join("witness"))?;
             }
-            let path = free_path(&directory);
-            write_log(&path, &log, saved.position, position).await?;
-            let exchanged = renameat_with(CWD, &path, CWD, directory.log(), RenameFlags::EXCHANGE);
-            let synced = exchanged.map_err(Into::into).and_then(|()| sync_dir(directory.path()));
-            synced.map_err(StoreError::io("replacing", &directory.log()))?;
+            let index = |position: Option<LogPosition>| position.map(|position| position.index);
+            let mut entries =
+                Vec::from_iter(log.entries.into_iter().map(|entry| (entry.position, entry.record)));
+            entries.retain(|(at, _)| Some(at.index) > index(purged) && Some(at.index) <= index(last));
+            // The record of the last vote may be the damaged one.
+            let least = StoredVote { term: last.unwrap_or_default().term, committed: false, node: 0 };
+            let new =
+                NewLog { vote: log.vote.max(Some(least)), purged, entries, committed: index(log.committed) };
+            new.replace(&directory, &free_path(&directory)).await?;
         }
         directory.repair_identity()
     }
 }
 
-/// Each file of cut-off keys gets all keyrings.
-fn without_repeats(mut unapplied: Unapplied) -> Unapplied {
-    unapplied
-        .keyrings
-        .sort_by(|one, other| (one.generation, &one.age_file).cmp(&(other.generation, &other.age_file)));
-    unapplied.keyrings.dedup();
-    unapplied
-}
-
 fn free_path(directory: &DataDir) -> PathBuf {
     let mut paths = (1_u64..).map(|number| directory.path().join(format!("{DAMAGED_LOG}{number}")));
     paths.find(|path| !path.exists()).expect("a folder has fewer entries than there are numbers")
-}
-
-/// Writes a log with the entries of `old` behind `purged`, up to `last`. Durable when this returns.
-async fn write_log(
-    path: &Path,
-    old: &ScannedLog,
-    purged: Option<LogPosition>,
-    last: Option<LogPosition>,
-) -> Result<(), StoreError> {
-    let log = Log::open(path, &LogOptions::default())?;
-    let index = |position: Option<LogPosition>| position.map(|position| position.index);
-    let write = async {
-        // The record of the last vote may be the damaged one.
-        let least = StoredVote { term: last.unwrap_or_default().term, committed: false, node: 0 };
-        log.save_vote(old.vote.map_or(least, |vote| vote.max(least))).await?;
-        if let Some(purged) = purged {
-            log.purge(purged).await?;
-        }
-        for entry in &old.entries {
-            let at = Some(entry.position.index);
-            if at > index(purged) && at <= index(last) {
-                log.append(vec![(entry.position, entry.record.to_vec())], drop).await?;
-                if at <= index(old.committed) {
-                    log.save_committed(entry.position).await?;
-                }
-            }
-        }
-        log.sync().await
-    };
-    write.await.map_err(StoreError::Log)
 }

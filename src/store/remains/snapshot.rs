@@ -3,40 +3,28 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use strongroom_values::ids::LogPosition;
 
-use super::Remains;
+use super::WholeState;
 use crate::StoreError;
 use crate::applied::Effect;
-use crate::format::{self, Payload};
 use crate::memtable::Changes;
 use crate::snapshot::{SnapshotFile, Snapshots};
-use crate::view::Transaction;
+use crate::transaction::Transaction;
 
 type StoredRow = Result<(Bytes, Bytes), StoreError>;
 
-impl Remains {
-    /// Writes the state at [`Remains::position`] to a snapshot in `folder`; `None` if no state is left. Blocks.
-    pub fn snapshot(&self, folder: &Path) -> Result<Option<SnapshotFile>, StoreError> {
-        let Some(position) = self.position else { return Ok(None) };
-        let newest = &self.states.newest;
-        // `self.state` also has the entries behind a gap, which the cluster may have judged otherwise.
-        let mut exact = Transaction::over(newest.view.clone());
-        let is_wanted = |index| newest.applied.position.is_none_or(|start| index > start.index);
-        let entries = self.log.entries.iter().filter(|entry| entry.position.index <= position.index);
-        for entry in entries.filter(|entry| is_wanted(entry.position.index)) {
-            let mut apply = || -> Result<(), Box<dyn std::error::Error>> {
-                if let Payload::Commands(commands) = Payload::decode(&entry.record)? {
-                    for command in commands {
-                        format::decode_command(command)?.apply(&mut exact, entry.position)?;
-                    }
-                }
-                Ok(())
-            };
-            apply()
-                .map_err(|why| StoreError::Entry { index: entry.position.index, reason: why.to_string() })?;
-        }
-        let Effect { changes, applied } = exact.finish(newest.applied.clone(), position)?;
-        Snapshots::open(folder)?.write(&applied, changed(newest.view.database.rows(), changes)).map(Some)
+impl WholeState {
+    /// Writes this state, with the changes of the `later` entries up to `position`, to a snapshot in `folder`. Blocks.
+    pub fn snapshot(
+        &self,
+        later: Transaction,
+        position: LogPosition,
+        folder: &Path,
+    ) -> Result<SnapshotFile, StoreError> {
+        let Effect { changes, applied } =
+            self.view.effect(later.changes.into_iter(), self.applied.clone(), position)?;
+        Snapshots::open(folder)?.write(&applied, changed(self.view.database.rows(), changes))
     }
 }
 

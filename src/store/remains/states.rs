@@ -5,10 +5,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::reports::lookup;
 use tempfile::TempDir;
 
-use super::fragments::Fragments;
+use super::fragments::{TakeRow, search_database, search_snapshot};
 use super::sectors::read_past_errors;
 use crate::StoreError;
 use crate::applied::Applied;
@@ -24,16 +23,18 @@ use crate::view::View;
 /// Memory of sled's cache for each copy.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 
-/// A state whose rows match its digest, in a temporary folder. Its secrets are sealed there too.
-pub(super) struct WholeState {
+/// A state whose rows match its digest, in a temporary folder.
+pub struct WholeState {
+    /// Its rows.
     pub view: View,
+    /// Where it stands.
     pub applied: Applied,
     /// `None` for the state of a running node.
     _folder: Option<TempDir>,
 }
 
 /// The states of a disk.
-pub(super) struct States {
+pub struct States {
     /// The newest whole state of the node's own history. It is empty if there is none.
     pub newest: WholeState,
     /// Whole states that were set aside, or that a snapshot has overtaken.
@@ -142,16 +143,17 @@ impl States {
         })
     }
 
-    /// The states in `files`. The first counts as the newest. Those of an unrelated cluster are left out, and so noted in `unread`.
-    pub fn of_snapshots(files: &[SnapshotFile], unread: &mut Vec<String>) -> Result<Self, StoreError> {
+    /// The states in `files`. The first counts as the newest. Those that are not `related` to it are left out, and so noted
+    /// in `unread`.
+    pub fn of_snapshots(
+        files: &[SnapshotFile],
+        related: fn(&View, &View) -> bool,
+        unread: &mut Vec<String>,
+    ) -> Result<Self, StoreError> {
         let (newest, mut others) = (WholeState::of_snapshot(files.first())?, Vec::new());
-        // A restore keeps both.
-        let birth = |state: &WholeState| {
-            lookup::cluster(&state.view).ok().flatten().map(|own| (own.name, own.created_at))
-        };
         for file in files.iter().skip(1) {
             match WholeState::of_snapshot(Some(file)) {
-                Ok(state) if birth(&state) == birth(&newest) => others.push(state),
+                Ok(state) if related(&state.view, &newest.view) => others.push(state),
                 Ok(_) => unread.push(format!(
                     "{} was skipped because it belongs to another cluster. To read it, specify that \
                          file instead of the folder",
@@ -173,13 +175,12 @@ impl States {
 
     /// Searches the files that may have more than the whole states. Behind damage sled silently goes back to an
     /// earlier state, so a whole database is searched too, unless the log has all that came after it.
-    pub fn search(&self, has_all_entries: bool, unread: &mut Vec<String>) -> Fragments {
-        let mut fragments = Fragments::default();
+    pub fn search(&self, has_all_entries: bool, unread: &mut Vec<String>, take: TakeRow<'_>) {
         let mut note = |path: &Path, searched: io::Result<()>| {
             unread.extend(searched.err().map(|error| format!("{}: {error}", path.display())));
         };
         for path in &self.damaged_snapshots {
-            note(path, fragments.search_snapshot(path));
+            note(path, search_snapshot(path, take));
         }
         for database in
             self.other_databases.iter().chain(self.own_database.iter().filter(|_| !has_all_entries))
@@ -187,10 +188,9 @@ impl States {
             // sled keeps large pages in files of their own.
             let blobs = entries(&database.join("blobs"), |_| true).unwrap_or_default();
             for path in [database.join("db")].iter().chain(&blobs) {
-                note(path, fragments.search_database(path));
+                note(path, search_database(path, take));
             }
         }
-        fragments
     }
 }
 

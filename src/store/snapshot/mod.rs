@@ -20,7 +20,7 @@ mod file;
 mod receive;
 mod replace;
 mod rows;
-pub(crate) mod write;
+pub mod write;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};

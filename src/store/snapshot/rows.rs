@@ -3,7 +3,7 @@
 use std::ops::{Bound, RangeBounds};
 
 use bytes::{Buf as _, Bytes};
-use strongroom_domain::state::{Rows, StateError, Table};
+use strongroom_rows::{StateError, Tables};
 
 use super::SnapshotFile;
 use super::file::damaged;
@@ -53,8 +53,8 @@ impl SnapshotRows {
     }
 
     /// The number of rows in `table`.
-    pub fn count(&self, table: Table) -> u64 {
-        self.counts[table as usize]
+    pub fn count(&self, table: u8) -> u64 {
+        self.counts[usize::from(table)]
     }
 
     /// At most `limit` rows whose keys are in `range`.
@@ -82,16 +82,16 @@ impl SnapshotRows {
     }
 }
 
-impl Rows for SnapshotRows {
-    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+impl Tables for SnapshotRows {
+    fn get(&self, table: u8, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         let key = short_key(table, key);
         let (end, lower) = ([&key[..], &[0]].concat().into(), Bound::Included(key.clone()));
         Ok(self.read(&PrefixRange { prefix: key, lower, end }, 1)?.pop())
     }
 
-    fn values(
+    fn range(
         &self,
-        table: Table,
+        table: u8,
         prefix: &[u8],
         after: Option<&[u8]>,
         limit: usize,
@@ -107,40 +107,39 @@ fn next_row<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::access::credentials::source::SessionGeneration;
-    use strongroom_domain::state::memory::Memory;
-    use strongroom_domain::state::{Row as _, RowsExt as _, StateExt as _};
+    use std::collections::BTreeMap;
 
     use super::*;
     use crate::applied::Applied;
-    use crate::format;
     use crate::snapshot::Snapshots;
-    use crate::view::row_key;
+
+    const TABLE: u8 = 7;
 
     #[test]
     fn a_file_answers_like_the_state_it_was_made_from_at_every_edge_of_a_block() {
-        let person = |number: u64| format!("{number:03}{}", "-".repeat(1_000));
-        let (mut memory, mut applied, mut rows) = (Memory::default(), Applied::default(), Vec::new());
-        for current in (2..120).step_by(2) {
-            let row = SessionGeneration { person: person(current), current };
-            let (key, value) = (row_key::<SessionGeneration>(&row.key()), format::encode(&row));
-            memory.put(&row);
-            applied.change(&key, None, Some(&value));
-            rows.push(Ok((key.into(), value.into())));
+        let key_of = |number: u64| Bytes::from(format!("{number:03}{}", "-".repeat(1_000)));
+        let state =
+            BTreeMap::from_iter((2..120).step_by(2).map(|number| (key_of(number), key_of(number + 1))));
+        let (mut applied, mut rows) = (Applied::default(), Vec::new());
+        for (key, value) in &state {
+            let key = short_key(TABLE, key).into_vec();
+            applied.change(&key, None, Some(value));
+            rows.push(Ok((key.into(), value.clone())));
         }
         let dir = tempfile::tempdir().unwrap();
         let file = Snapshots::open(dir.path()).unwrap().write(&applied, rows.into_iter()).unwrap();
         let file = SnapshotRows::open(file).unwrap();
-        assert_eq!((file.blocks.len(), file.count(Table::SessionGeneration)), (4, 59));
-        for key in (0..122).map(|number| person(number).into_bytes()) {
+        assert_eq!((file.blocks.len(), file.count(TABLE)), (4, 59));
+        for key in (0..122).map(key_of) {
             for key in [&key[..], &key[..3]] {
-                assert_eq!(file.row::<SessionGeneration>(key).unwrap(), memory.row(key).unwrap());
+                assert_eq!(file.get(TABLE, key).unwrap().as_ref(), state.get(key));
             }
             for (prefix, after, limit) in
                 [(&key[..0], Some(&key[..]), 20), (&key[..2], None, 9), (&key[..1], None, 0)]
             {
-                let found: Vec<SessionGeneration> = file.rows(prefix, after, limit).unwrap();
-                assert_eq!(found, memory.rows(prefix, after, limit).unwrap());
+                let meant = state.iter().filter(|(key, _)| key.starts_with(prefix) && Some(&key[..]) > after);
+                let expected = Vec::from_iter(meant.take(limit).map(|(_, value)| value.clone()));
+                assert_eq!(file.range(TABLE, prefix, after, limit).unwrap(), expected);
             }
         }
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
-use strongroom_domain::mutation::Mutation;
+use strongroom_values::mutation::Mutation;
 
 use super::{BUFFER_BYTES, MAGIC, SnapshotFile, Snapshots};
 use crate::StoreError;
@@ -62,7 +62,7 @@ fn write_file(
 }
 
 /// A file that ends in the SHA-256 of its content.
-pub(crate) struct HashedFile {
+pub struct HashedFile {
     context: Context,
     file: BufWriter<std::fs::File>,
     path: PathBuf,
@@ -70,13 +70,15 @@ pub(crate) struct HashedFile {
 }
 
 impl HashedFile {
-    pub(crate) fn create(path: &Path) -> Result<Self, StoreError> {
+    /// Creates the file, or empties it.
+    pub fn create(path: &Path) -> Result<Self, StoreError> {
         let file = create_file(path).map_err(StoreError::io("creating", path))?;
         let file = BufWriter::with_capacity(BUFFER_BYTES, file);
         Ok(Self { context: Context::new(&SHA256), file, path: path.to_owned(), unsynced: 0 })
     }
 
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
+    /// Appends `bytes`.
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         self.context.update(bytes);
         self.try_write(bytes).map_err(StoreError::io("writing", &self.path))
     }
@@ -92,13 +94,15 @@ impl HashedFile {
         self.file.get_ref().sync_data()
     }
 
-    pub(crate) fn write_length(&mut self, length: usize) -> Result<(), StoreError> {
+    /// Appends a length, as [`format::read_length`] reads it.
+    pub fn write_length(&mut self, length: usize) -> Result<(), StoreError> {
         let length = u32::try_from(length)
             .map_err(|_| StoreError::Damaged(format!("a record has an impossible size of {length} bytes")))?;
         self.write(&length.to_le_bytes())
     }
 
-    pub(crate) fn finish(self) -> Result<(), StoreError> {
+    /// Appends the hash, and syncs the file.
+    pub fn finish(self) -> Result<(), StoreError> {
         let Self { context, mut file, path, .. } = self;
         let finish = move || -> io::Result<()> {
             file.write_all(context.finish().as_ref())?;

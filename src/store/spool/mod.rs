@@ -4,10 +4,9 @@
 //! files have no names, so a crash leaves nothing, and they disappear with the last handle. Some file systems
 //! know only files with names; for those, the folder is emptied at every start.
 //!
-//! The files hold no secrets: [`machines`] leaves out everything that is sealed.
+//! The files are not protected, so a report must leave out everything that is sealed.
 
 mod file;
-pub mod machines;
 pub mod sort;
 
 use std::fs;
@@ -16,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-pub use self::file::{SpoolFile, SpoolReader, SpoolWriter};
+pub use self::file::{SpoolFile, SpoolReader, SpoolRecord, SpoolWriter};
 use super::StoreError;
 use super::directory::free_bytes;
 use super::files::{create_dir, entries};

@@ -71,14 +71,13 @@ const CALLS: [&str; 21] = [
     "strongroom.v1.NoService/Nothing",
 ];
 /// Calls between nodes.
-const PEER_CALLS: [&str; 9] = [
+const PEER_CALLS: [&str; 8] = [
     "Append",
     "Vote",
     "PreVote",
     "TransferLeader",
     "InstallSnapshot",
     "ProposeMany",
-    "Propose",
     "KeepJournal",
     "Digests",
 ];

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use strongroom_domain::audit::journal::JournalEntry;
+use strongroom_node::disk::journal::{Journal, JournalError};
 use strongroom_node::seal::{Keyring, NodeKey};
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_protocol::signed::receipt::disclosure::{
@@ -15,7 +16,6 @@ use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use strongroom_protocol::tls::testing::escrow_statement;
 use strongroom_protocol::tls::{CertificateFacts, RevocationFile, Tls, TlsPaths, TrustAnchors};
 use strongroom_store::format;
-use strongroom_store::journal::{Journal, JournalError};
 use strongroom_store::log::{Log, LogOptions, StoredVote};
 use strongroom_store::quarantine::QuarantineNote;
 use strongroom_store::snapshot::Snapshots;

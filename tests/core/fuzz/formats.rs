@@ -29,9 +29,9 @@ use crate::{Bound, fuzz};
 
 /// What every release has to read.
 const GOLDEN: [&str; 3] = [
-    include_str!("../../../src/store/testdata/golden.txt"),
-    include_str!("../../../src/store/testdata/golden-compliance.txt"),
-    include_str!("../../../src/store/testdata/golden-growth.txt"),
+    include_str!("../../../src/upgrade/testdata/golden.txt"),
+    include_str!("../../../src/upgrade/testdata/golden-compliance.txt"),
+    include_str!("../../../src/upgrade/testdata/golden-growth.txt"),
 ];
 /// A length that was made up costs no more than the largest value may have.
 const VALUE: Bound = Bound { bytes: 2 * VALUE_MAX_BYTES as u64, per_byte: 64 };
@@ -98,9 +98,10 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
 
 #[test]
 fn a_log_record_is_refused_or_round_trips() {
-    let log = golden(&["log "]);
+    let mut log = golden(&["log "]);
+    log.push([&[1, 3][..], &[7; 16], b"\x02\0\0\0\x01\0\0\0\x05kv\x01\0\0\0\xff\xff\xff\xff\x06"].concat());
     fuzz("log records", 1_000, VALUE, log, |bytes| {
-        if let Ok(payload) = Payload::decode(bytes) {
+        if let Ok(payload) = Payload::decode(&bytes.to_vec().into()) {
             assert_eq!(payload.encode(), bytes);
         }
     });

@@ -3,9 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use strongroom_domain::mutation::Mutation;
 use strongroom_testing::needs;
 use strongroom_testing::repository::{files, root};
+use strongroom_values::mutation::Mutation;
 
 const PATCH: &str = "tests/mutations.patch";
 

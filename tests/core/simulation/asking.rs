@@ -6,24 +6,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
-use openraft::raft::ClientWriteResponse;
+use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{AsyncRuntime as _, ReadPolicy};
 use strongroom_domain::command::Command;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_node::raft::Committed;
 use strongroom_node::raft::consensus::APPLY_TIMEOUT;
+use strongroom_node::raft::consensus::sequencer::WriteError;
 use strongroom_node::raft::leader::{PROPOSE_TIMEOUT, READ_TIMEOUT};
-use strongroom_node::raft::storage::log_store::position;
-use strongroom_node::raft::types::EncodedCommands;
 use strongroom_values::ids::{KeyId, NodeId, RequestId};
 use uuid::Uuid;
 
 use crate::host::Life;
 use crate::mutation::Mutation;
 use crate::runtime::SimRuntime;
-use crate::types::{Raft, Simulated};
+use crate::types::Raft;
 use crate::world::World;
 
 /// Between two attempts.
@@ -53,8 +51,14 @@ impl World {
             if world.is_mutated(Mutation::RetryAsNewRequest) {
                 command.request = RequestId(Uuid::from_u128(world.draw(u64::MAX).into()));
             }
-            let commands = EncodedCommands::one(&command);
-            async move { written(raft.client_write(commands).await) }
+            let (world, command) = (world.clone(), command.clone());
+            async move {
+                match world.commit(&raft, &command).await {
+                    Ok(committed) => Ok(Attempt::Done(committed)),
+                    Err(WriteError::NotLeader(_)) => Ok(Attempt::Again),
+                    Err(error) => Err(format!("{error:?}")),
+                }
+            }
         });
         let committed = answer.await.filter(|_| life.is_on())?;
         self.acknowledged(committed.position);
@@ -126,18 +130,5 @@ impl World {
             SimRuntime::sleep(RETRY_INTERVAL).await;
         }
         None
-    }
-}
-
-fn written(
-    answer: Result<ClientWriteResponse<Simulated>, RaftError<Simulated, ClientWriteError<Simulated>>>,
-) -> Result<Attempt<Committed>, String> {
-    match answer {
-        Ok(written) => {
-            let reply = written.data.0.into_iter().next().ok_or("a command was applied without an answer")?;
-            Ok(Attempt::Done((position(&written.log_id), reply).into()))
-        }
-        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Ok(Attempt::Again),
-        Err(error) => Err(error.to_string()),
     }
 }

@@ -11,6 +11,7 @@ use strongroom_domain::command::{Action, Command};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::metrics::Metrics;
 use strongroom_node::raft::NodeOptions;
+use strongroom_node::raft::consensus::sequencer::Sequencer;
 use strongroom_node::raft::disk_loss::recovering::VotingState;
 use strongroom_node::raft::storage::Storage;
 use strongroom_node::raft::types::Member;
@@ -52,12 +53,14 @@ struct Running {
     voting_state: VotingState,
     /// It has heard of a leader since it started, or taken a new term.
     has_new_term: bool,
+    sequencer: Arc<Sequencer>,
 }
 
 /// One life of a node. After the crash that ends it nothing comes of what it still does.
 pub struct Life {
     pub world: Arc<World>,
     pub host: Arc<Host>,
+    pub sequencer: Arc<Sequencer>,
     number: u64,
 }
 
@@ -150,6 +153,7 @@ impl Host {
             raft: None,
             voting_state: VotingState::Full,
             has_new_term: false,
+            sequencer: Arc::default(),
         };
         let running = running.into();
         Self { id, dir, disk: Mutex::default(), clock_ahead_ms: AtomicI64::new(0), running }
@@ -194,7 +198,8 @@ impl Host {
     /// The life it is in, if it runs.
     pub fn life(self: &Arc<Self>, world: &Arc<World>) -> Option<Arc<Life>> {
         let number = self.running().life;
-        let life = Life { world: world.clone(), host: self.clone(), number };
+        let sequencer = self.running().sequencer.clone();
+        let life = Life { world: world.clone(), host: self.clone(), sequencer, number };
         (life.is_on() && life.raft().is_some()).then(|| Arc::new(life))
     }
 
@@ -218,10 +223,12 @@ impl Host {
             running.opened = Some((storage, data));
             running.voting_state = voting_state;
             running.has_new_term = false;
+            running.sequencer = Arc::default();
             running.life
         };
         world.event(|| format!("{} starts, {voting_state:?}", self.id));
-        let life = Arc::new(Life { world: world.clone(), host: self.clone(), number });
+        let sequencer = self.running().sequencer.clone();
+        let life = Arc::new(Life { world: world.clone(), host: self.clone(), sequencer, number });
         let (log, replica) = (SimulatedLog::new(life.clone()), Replica::new(life.clone()));
         let mut config = self.options(world).consensus(&"acme".parse().unwrap()).unwrap();
         config.enable_elect = voting_state.votes();

@@ -1,24 +1,25 @@
 //! The invariants of the nodes, checked whenever one of them takes a step.
 //!
 //! The ledger holds the committed log, with each entry as the first replica applied it. It also holds a reference
-//! state: the product's `apply`, run on rows in an ordered map. Everything that a node applies, answers and stores is
+//! state: the commands of those entries, run by the product's `apply` on rows in an ordered map. Everything that a node applies, answers and stores is
 //! compared with the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use openraft::EntryPayload;
 use strongroom_domain::audit;
 use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::command::Command;
+use strongroom_domain::latest::Answer;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::memory::Memory;
 use strongroom_node::raft::storage::Storage;
 use strongroom_node::raft::storage::log_store::{log_id, position};
-use strongroom_node::raft::types::{LogId, Replies, Vote};
+use strongroom_node::raft::types::{LogId, Vote};
+use strongroom_store::decision::Decision;
 use strongroom_store::digest::Digest;
-use strongroom_store::format;
 use strongroom_trail::ChainHead;
-use strongroom_values::ids::NodeId;
+use strongroom_values::ids::{LogPosition, NodeId};
 
 use crate::disk::Content;
 use crate::rows;
@@ -27,7 +28,6 @@ use crate::types::Entry;
 /// One committed entry and what came of it.
 struct Committed {
     entry: Entry,
-    applied: Replies,
     digest: Digest,
 }
 
@@ -42,6 +42,8 @@ pub struct Ledger {
     may_part: bool,
     /// By index, from 0 on.
     committed: Vec<Committed>,
+    /// What leaders have decided for each position, whether it was appended or not.
+    drafts: BTreeMap<LogPosition, Vec<(Decision, Command, Answer)>>,
     reference: Memory,
     /// By term.
     leaders: BTreeMap<u64, NodeId>,
@@ -111,19 +113,21 @@ impl Ledger {
         self.votes.retain(|(known, _), _| *known != voter);
     }
 
+    /// Notes what a leader has made of `command`, for the entry `at`.
+    pub fn decided(&mut self, at: LogPosition, decision: &Decision, command: &Command, answer: &Answer) {
+        self.drafts.entry(at).or_default().push((decision.clone(), command.clone(), answer.clone()));
+    }
+
     /// State machine safety, and that replicas are identical: all apply the same entries to the same effect.
-    pub fn applied(&mut self, node: NodeId, entry: &Entry, applied: &Replies, digest: Digest) {
+    pub fn applied(&mut self, node: NodeId, entry: &Entry, digest: Digest) {
         let index = entry.log_id.index;
         if index == self.len() {
-            return self.extend(node, entry, applied, digest);
+            return self.extend(node, entry, digest);
         }
         let problem = match usize::try_from(index).ok().and_then(|index| self.committed.get(index)) {
             None => Some(format!("it is ahead of all that is committed, {}", self.len())),
             Some(known) if known.entry != *entry => {
                 Some(format!("committed is {} there, another entry", known.entry.log_id))
-            }
-            Some(known) if known.applied != *applied => {
-                Some(format!("it answers {applied:?}, and another replica {:?}", known.applied))
             }
             Some(known) if known.digest != digest => Some("its state differs from another's".to_owned()),
             Some(_) => None,
@@ -133,28 +137,30 @@ impl Ledger {
         }
     }
 
-    fn extend(&mut self, node: NodeId, entry: &Entry, applied: &Replies, digest: Digest) {
+    fn extend(&mut self, node: NodeId, entry: &Entry, digest: Digest) {
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
                 self.memberships.push((entry.log_id.index, membership.get_joint_config().clone()));
             }
-            EntryPayload::Normal(commands) => {
-                let mut apply = |command: &Bytes| {
-                    let command = format::decode_command(command).expect("the harness proposed it");
-                    command.apply(&mut self.reference, position(&entry.log_id)).expect("memory does not fail")
+            EntryPayload::Normal(decision) => {
+                let at = position(&entry.log_id);
+                let drafts = self.drafts.get(&at).into_iter().flatten();
+                // Of several that change nothing, any stands for the entry.
+                let Some((_, command, told)) = drafts.rev().find(|(draft, ..)| draft == decision) else {
+                    return self
+                        .fail(format!("node {node} applies {}, which nobody decided there", entry.log_id));
                 };
-                let expected: Vec<_> = commands.0.iter().map(&mut apply).collect();
-                if applied.0 != expected {
-                    let told = &applied.0;
+                let expected = command.apply(&mut self.reference, at).expect("memory does not fail");
+                if *told != expected {
                     self.parted(format!(
-                        "node {node} answers {told:?} to {}, by a replay it is {expected:?}",
+                        "the leader answers {told:?} to {}, by a replay it is {expected:?}",
                         entry.log_id
                     ));
                 }
             }
         }
-        self.committed.push(Committed { entry: entry.clone(), applied: applied.clone(), digest });
+        self.committed.push(Committed { entry: entry.clone(), digest });
     }
 
     /// Equal digests at equal index.

@@ -5,7 +5,7 @@
 //!
 //! | real | simulated |
 //! |---|---|
-//! | `domain::apply`, lookups, the audit chain | clients, and the check of the answers that they got ([`oracle`]) |
+//! | `domain::apply`, lookups, the audit chain; the order of the leader's decisions ([`leading`]) | clients, and the check of the answers that they got ([`oracle`]) |
 //! | the state store with its database, snapshots and flusher, in a temporary directory; `raft::storage` opens it after a crash | the disk under the log, including unsynced writes ([`disk`]) |
 //! | `raft::storage::state_machine`, the formats of `raft::storage::log_store`, and openraft with the product's settings | the network ([`links`], [`wire`]) and time ([`runtime`]) |
 //!
@@ -17,7 +17,7 @@
 //! # What must hold
 //!
 //! - After each step ([`ledger`]): a term has one leader, and a voter gives one vote in a term. Every replica applies
-//!   the same entries, with the same answers and digests as an in-memory replay of the committed log. Up to the applied
+//!   the same entries, with the same digests. The leader's answers are those of an in-memory replay of the committed commands. Up to the applied
 //!   index, logs hold no other entries. Acknowledged entries are on the disks of a majority
 //!   ([`world::World::acknowledged`]).
 //! - After each start, between faults and at the end: every row and the whole audit chain match that replay.
@@ -38,7 +38,7 @@
 //! | broken rule | check that detects it |
 //! |---|---|
 //! | an entry is acknowledged before it is synced | acknowledged entries are on the disks of a majority |
-//! | apply reads the clock | digests and answers equal those of a replay |
+//! | the leader ignores its entries in flight | rows and answers equal those of a replay |
 //! | a voter that lost a part of its log still votes | the same entries everywhere; acknowledged entries are on the disks of a majority |
 //! | a vote is not persisted; a voter returns with a wiped disk | one vote per voter and term; one leader per term; the same entries everywhere |
 //! | a snapshot is reported as installed, but is not | the store refuses an entry that leaves a gap; answers differ |
@@ -57,6 +57,7 @@ mod clients;
 mod disk;
 mod faults;
 mod host;
+mod leading;
 mod ledger;
 mod links;
 mod log;
@@ -71,7 +72,6 @@ mod run;
 mod runtime;
 mod salvage;
 mod scenarios;
-mod skewed;
 mod transfer;
 mod types;
 mod wire;
@@ -89,9 +89,12 @@ use world::Counts;
 /// How many seeds CI tries.
 const SEEDS: u64 = 60;
 /// What some seed or other must have seen: a simulation in which nothing happens finds nothing.
-const HAPPENS: [&str; 19] = [
+const HAPPENS: [&str; 22] = [
     "crashes",
     "crashes that took what was not synced",
+    "decisions discarded",
+    "decisions on entries in flight",
+    "decisions that waited",
     "escrows",
     "leaderships handed over",
     "learners promoted",

@@ -6,12 +6,12 @@
 pub enum Mutation {
     /// The log says that entries are on the disk when they are written (etcd #14370, hiqlite).
     AcknowledgeBeforeFsync,
-    /// Each replica stamps what it applies by its own clock.
-    ApplyByOwnClock,
     /// A node whose disk lost a part of its log goes on as if it had it.
     ForgetDoubt,
     /// A vote is not on the disk when it is given.
     ForgetVote,
+    /// The leader decides on its applied state, without the entries that it has appended since.
+    IgnoreEntriesInFlight,
     /// A snapshot is said to be installed and is not (databend-meta).
     InstallNothing,
     /// A quorum read is answered from the replica as it is (etcd #20418).
@@ -28,9 +28,9 @@ impl Mutation {
     /// All there are.
     pub const ALL: [Self; 9] = [
         Self::AcknowledgeBeforeFsync,
-        Self::ApplyByOwnClock,
         Self::ForgetDoubt,
         Self::ForgetVote,
+        Self::IgnoreEntriesInFlight,
         Self::InstallNothing,
         Self::ReadWithoutReadIndex,
         Self::ResumeOldTerm,
@@ -44,7 +44,7 @@ impl Mutation {
             Self::AcknowledgeBeforeFsync => &["is acknowledged, and on the disks of"],
             Self::ReadWithoutReadIndex => &["a quorum read"],
             Self::RetryAsNewRequest => &["on record 2 times", "on record 3 times"],
-            Self::ApplyByOwnClock
+            Self::IgnoreEntriesInFlight
             | Self::ForgetDoubt
             | Self::ForgetVote
             | Self::InstallNothing
@@ -57,7 +57,7 @@ impl Mutation {
 /// Replicas, or those who vote, do not agree any more.
 const PARTED: &[&str] = &[
     "another entry",
-    "another replica",
+    "is not what a replay gives",
     "its state differs",
     "differs from the others",
     "by a replay it is",

@@ -13,7 +13,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::raft::disk_loss::fork::{confirms, contradicts, follows_another, leads};
 use strongroom_node::raft::disk_loss::recovering::VotingState;
 use strongroom_node::raft::storage::log_store::{log_id, position};
-use strongroom_node::raft::types::{EncodedCommands, LogId, Vote};
+use strongroom_node::raft::types::{LogId, Vote};
 use strongroom_store::other_history::OtherHistory;
 use strongroom_store::watermark::{LogWatermark, Shortfall};
 use strongroom_values::ids::{LogPosition, NodeId};
@@ -209,13 +209,13 @@ impl Life {
     async fn request_entry_of(&self, other: NodeId) -> Option<LogPosition> {
         let id = self.host.id;
         let raise = Action::RaiseFeatureLevel(FeatureLevel::FIRST);
-        let commands = EncodedCommands::one(&self.own_command(raise));
+        let (world, command) = (self.world.clone(), self.own_command(raise));
         let call = self.world.call(self, other, "readmit", move |raft| {
-            let commands = commands.clone();
+            let (world, command) = (world.clone(), command.clone());
             async move {
-                let written = raft.client_write(commands).await.ok()?;
+                let written = world.commit(&raft, &command).await.ok()?;
                 drop(raft.trigger().allow_next_revert(&id, true).await);
-                Some(position(&written.log_id))
+                Some(written.position)
             }
         });
         SimRuntime::timeout(PATIENCE, call).await.ok()?.ok()?

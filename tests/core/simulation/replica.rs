@@ -13,14 +13,14 @@ use openraft::AsyncRuntime as _;
 use openraft::OptionalSend;
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use strongroom_node::raft::storage::state_machine::{StateMachine, apply_entry};
-use strongroom_node::raft::types::{LogId, Replies, TypeConfig};
+use strongroom_node::raft::storage::log_store::{payload_of, position};
+use strongroom_node::raft::storage::state_machine::StateMachine;
+use strongroom_node::raft::types::{LogId, TypeConfig};
 use strongroom_store::snapshot::SnapshotFile;
 
 use crate::host::Life;
 use crate::mutation::Mutation;
 use crate::runtime::SimRuntime;
-use crate::skewed;
 use crate::types::{Entry, Simulated};
 
 /// The state of one life of a node.
@@ -38,21 +38,16 @@ impl Replica {
         Ok(self.life.storage()?.state_machine())
     }
 
-    fn apply_one(&self, entry: &Entry) -> io::Result<Replies> {
+    fn apply_one(&self, entry: &Entry) -> io::Result<()> {
         let storage = self.life.storage()?;
         let world = &self.life.world;
-        let applied = if world.is_mutated(Mutation::ApplyByOwnClock) {
-            apply_entry(&storage.state_store, &skewed::stamped(entry, self.life.host.now()))
-        } else {
-            apply_entry(&storage.state_store, entry)
-        };
-        let applied = applied.inspect_err(|error| {
+        storage.state_store.apply(position(&entry.log_id), payload_of(entry)).inspect_err(|error| {
             world.fail(format!("node {} cannot apply {}: {error}", self.life.host.id, entry.log_id));
         })?;
         let digest = storage.state_store.digest();
         world.event(|| format!("{} applies {} -> {digest:?}", self.life.host.id, entry.log_id));
-        world.ledger().applied(self.life.host.id, entry, &applied, digest);
-        Ok(applied)
+        world.ledger().applied(self.life.host.id, entry, digest);
+        Ok(())
     }
 }
 
@@ -74,9 +69,9 @@ impl RaftStateMachine<Simulated> for Replica {
             if let Some(pause) = self.life.world.apply_pauses() {
                 SimRuntime::sleep(pause).await;
             }
-            let applied = self.apply_one(&entry)?;
+            self.apply_one(&entry)?;
             if let Some(caller) = caller {
-                caller.send(applied);
+                caller.send(());
             }
         }
         Ok(())

@@ -2,7 +2,8 @@
 //! the same types as in `strongroom_node::raft::types`.
 
 use openraft::impls::leader_id_std;
-use strongroom_node::raft::types::{EncodedCommands, Member, Replies};
+use strongroom_node::raft::types::Member;
+use strongroom_store::decision::Decision;
 use strongroom_values::ids::NodeId;
 
 use crate::replica::Replica;
@@ -11,8 +12,8 @@ use crate::runtime::SimRuntime;
 openraft::declare_raft_types!(
     /// The group as `raft::types::TypeConfig` has it, run by [`SimRuntime`].
     pub Simulated:
-        D = EncodedCommands,
-        R = Replies,
+        D = Decision,
+        R = (),
         NodeId = NodeId,
         Node = Member,
         Term = u64,

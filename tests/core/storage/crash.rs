@@ -5,19 +5,21 @@ use std::path::Path;
 use std::time::Duration;
 
 use strongroom_domain::command::Reply;
-use strongroom_domain::testing::{apply, logged};
+use strongroom_domain::state::State as _;
+use strongroom_domain::testing::apply;
 use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::Payload;
 use strongroom_store::log::StoredVote;
-use strongroom_store::state_store::{StateStore, StateStoreOptions};
+use strongroom_store::state_store::StateStoreOptions;
+use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::LogPosition;
 
 use super::database::StoppedDatabase;
 use super::sample;
 use super::support::{
-    Node, assert_same, copy_tree, crash_copy, files, payload, small, undrained, wait_until,
+    Node, apply_unlogged, assert_same, copy_tree, crash_copy, decided, files, small, undrained, wait_until,
 };
 
 fn manual() -> StorageOptions {
@@ -166,15 +168,8 @@ async fn applied_state_is_kept_when_the_log_has_lost_its_entries() {
     let last = node.next + 4;
     for index in node.next..=last {
         let command = sample::escrow(index, index);
-        let bytes = strongroom_store::format::encode(&logged(&command));
-        let state_store = node.storage.state_store.clone();
-        let position = LogPosition { term: 1, index };
-        tokio::task::spawn_blocking(move || {
-            state_store.apply(position, Payload::Commands(vec![&bytes])).unwrap()
-        })
-        .await
-        .unwrap();
-        apply(&mut expected, position, &command).unwrap();
+        apply_unlogged(&node.storage.state_store, index, &command).unwrap();
+        apply(&mut expected, LogPosition { term: 1, index }, &command).unwrap();
     }
     node.storage.state_store.drain().await.unwrap();
     node.storage.close().await.unwrap();
@@ -353,30 +348,45 @@ async fn rows_changed_on_disk_are_found_by_a_scrub_and_healed_by_reopening() {
 async fn a_row_that_applying_cannot_read_is_healed_by_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
-    node.escrow(0, 20).await;
+    node.escrow(0, 200).await;
+    let (expected, position) = (node.expected.clone(), LogPosition { term: 1, index: node.next });
+    let mut removal = Transaction::over(node.storage.state_store.view().unwrap());
+    expected.encoded().for_each(|(table, key, _)| removal.remove(table, key));
+    let entry = Payload::Decision(removal.into_decision());
     node.storage.close().await.unwrap();
-    let (expected, next) = (node.expected.clone(), node.next);
     drop(node);
-    {
-        let database = databases(&dir.path().join("base"))[0].parent().unwrap().to_owned();
-        StoppedDatabase::open(&database)
-            .change(|rows| rows.values_mut().for_each(|value| *value = b"\xff".to_vec()));
-    }
+    StoppedDatabase::open(databases(&dir.path().join("base"))[0].parent().unwrap()).damage();
     let node = Node::open(dir.path(), manual()).await.unwrap();
-    let apply = |state_store: StateStore| {
-        let bytes = strongroom_store::format::encode(&logged(&sample::escrow(next, next)));
-        let position = LogPosition { term: 1, index: next };
-        tokio::task::spawn_blocking(move || {
-            state_store.apply(position, Payload::Commands(vec![&bytes])).err()
-        })
-    };
-    let error = apply(node.storage.state_store.clone()).await.unwrap();
-    assert!(matches!(error, Some(StoreError::State(_))), "{error:?}");
-    let error = apply(node.storage.state_store.clone()).await.unwrap();
-    assert!(matches!(error, Some(StoreError::Stopped(_))), "{error:?}");
+    let error = node.storage.state_store.apply(position, entry.clone()).unwrap_err();
+    assert!(error.is_of_the_database(), "{error:?}");
+    let error = node.storage.state_store.apply(position, entry).unwrap_err();
+    assert!(matches!(error, StoreError::Stopped(_)), "{error:?}");
     assert!(matches!(node.storage.close().await, Err(StoreError::Stopped(_))));
     drop(node);
     assert_same(&Node::open(dir.path(), manual()).await.unwrap().storage, &expected);
+}
+
+/// If a replica took the leader's digest, their comparison would find nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_overwrites_a_damaged_row_gets_another_digest() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (mut leader, mut node) =
+        (Node::begin(dirs[0].path(), manual()).await, Node::begin(dirs[1].path(), manual()).await);
+    leader.escrow(0, 1).await;
+    node.escrow(0, 1).await;
+    node.storage.close().await.unwrap();
+    drop(node);
+    StoppedDatabase::open(databases(&dirs[1].path().join("base"))[0].parent().unwrap())
+        .change(|rows| rows.values_mut().for_each(|value| *value = b"\xff".to_vec()));
+    let node = Node::open(dirs[1].path(), manual()).await.unwrap();
+    let digests = || [&leader, &node].map(|node| node.storage.state_store.digest());
+    assert_eq!(digests()[0], digests()[1]);
+    let position = LogPosition { term: 1, index: leader.next };
+    let (entry, _) = leader.append(position, &[&sample::reveal(9, 0)]).await;
+    for node in [&leader, &node] {
+        node.storage.state_store.apply(position, entry.clone()).unwrap();
+    }
+    assert_ne!(digests()[0], digests()[1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -417,13 +427,17 @@ async fn an_entry_takes_effect_as_a_whole_or_not_at_all() {
     assert_eq!(replies[1], replies[3]);
     node.assert_state();
 
-    let entry =
-        [strongroom_store::format::encode(&logged(&sample::escrow(3, 3))), b"\x01\xff newer".to_vec()];
-    let (state_store, position) =
-        (node.storage.state_store.clone(), LogPosition { term: 1, index: node.next });
-    let applied = tokio::task::spawn_blocking(move || state_store.apply(position, payload(&entry)));
-    let error = applied.await.unwrap().unwrap_err();
-    assert!(matches!(error, StoreError::Entry { .. }), "{error}");
+    // It was decided behind an entry that another leader has overwritten.
+    let lost = LogPosition { term: 1, index: node.next };
+    let view = node.storage.state_store.view().unwrap().after([(lost, Payload::Blank)]).unwrap();
+    let position = LogPosition { term: 2, index: lost.index + 1 };
+    let (entry, _) = decided(view, position, &[&sample::escrow(3, 3)]);
+    node.storage.state_store.apply(LogPosition { term: 2, ..lost }, Payload::Blank).unwrap();
+    let error = node.storage.state_store.apply(position, entry).unwrap_err();
+    assert!(
+        matches!(&error, StoreError::Entry { reason, .. } if reason.contains("was decided after")),
+        "{error}"
+    );
     node.assert_state();
     let expected = node.expected.clone();
     node.storage.log.sync().await.unwrap();

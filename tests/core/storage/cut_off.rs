@@ -5,11 +5,11 @@ use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
+use strongroom_node::disk::cut_off::{CutOff, FILES_MAX};
+use strongroom_node::disk::remains::Remains;
 use strongroom_node::raft::storage::log_store::log_id;
 use strongroom_node::raft::storage::state_machine::snapshot_of;
-use strongroom_store::cut_off::{CutOff, FILES_MAX};
 use strongroom_store::directory::DataDir;
-use strongroom_store::remains::Remains;
 use strongroom_values::ids::{KeyId, LogPosition, Role};
 
 use super::sample;
@@ -18,7 +18,7 @@ use super::support::{Node, crash_copy, small};
 /// Appends the escrow of key `number` behind the applied entries, and does not commit it.
 async fn append(node: &Node, term: u64, number: u64) {
     let index = node.storage.log.state().unwrap().last.unwrap().index + 1;
-    node.append(LogPosition { term, index }, &[sample::encoded(&sample::escrow(index, number))]).await;
+    node.append(LogPosition { term, index }, &[&sample::escrow(index, number)]).await;
 }
 
 /// The keys in `cut-off/` after a crash at this moment.
@@ -71,7 +71,7 @@ async fn an_ending_that_is_cut_off_is_saved_unless_it_would_be_refused() {
     for (index, (role, action)) in (last.index + 1..).zip(entries) {
         let mut command = sample::escrow(index, 9);
         (command.by.role, command.by.name, command.action) = (role, "1".to_owned(), action.into());
-        node.append(LogPosition { term: 1, index }, &[sample::encoded(&command)]).await;
+        node.append(LogPosition { term: 1, index }, &[&command]).await;
     }
     node.storage.log_store().truncate_after(Some(log_id(last))).await.unwrap();
     let remains = Remains::read(crash_copy(dir.path()).path()).unwrap();

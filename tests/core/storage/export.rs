@@ -10,16 +10,15 @@ use strongroom_domain::machines::reported::{MachineReport, history};
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{RowsExt as _, Table};
-use strongroom_domain::testing::logged;
+use strongroom_node::disk::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_node::raft::storage::StorageOptions;
 use strongroom_store::StoreError;
 use strongroom_store::export::RowSink;
-use strongroom_store::format::{self, Payload};
+use strongroom_store::format::{self};
 use strongroom_store::scan::ScanLimits;
-use strongroom_store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_store::spool::{SpoolLimits, Spools};
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
-use strongroom_values::ids::{KeyId, LogPosition, Role, Timestamp};
+use strongroom_values::ids::{KeyId, Role, Timestamp};
 
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};
@@ -27,6 +26,10 @@ use super::support::{Node, small, undrained, wait_until};
 const KEYS_AND_AUDIT: &[Table] = &[Table::Key, Table::Audit];
 /// Longest a test waits for something that should happen at once.
 const PATIENCE: Duration = Duration::from_secs(120);
+
+fn numbers(tables: &[Table]) -> Vec<u8> {
+    tables.iter().map(|table| *table as u8).collect()
+}
 
 fn manual() -> StorageOptions {
     StorageOptions { machine: undrained(), ..small() }
@@ -50,13 +53,13 @@ impl Gate {
 }
 
 impl RowSink for Gate {
-    fn take(&mut self, table: Table, _: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    fn take(&mut self, table: u8, _: &[u8], value: &[u8]) -> Result<(), StoreError> {
         if let Some(begun) = self.begun.take() {
             begun.send(()).unwrap();
             self.go_on.recv_timeout(PATIENCE).unwrap();
         }
         match table {
-            Table::Key => self.keys.push(format::decode(value).unwrap()),
+            _ if table == Table::Key as u8 => self.keys.push(format::decode(value).unwrap()),
             _ => self.others += 1,
         }
         Ok(())
@@ -68,7 +71,7 @@ async fn begun(state_store: &StateStore) -> (tokio::task::JoinHandle<Exported>, 
     let (gate, has_begun, release) = Gate::new();
     let state_store = state_store.clone();
     let export = tokio::spawn(async move {
-        state_store.export(KEYS_AND_AUDIT, gate).await.map(|(gate, upto)| (gate, upto.index()))
+        state_store.export(numbers(KEYS_AND_AUDIT), gate).await.map(|(gate, upto)| (gate, upto.index()))
     });
     tokio::task::spawn_blocking(move || has_begun.recv_timeout(PATIENCE).unwrap()).await.unwrap();
     (export, release)
@@ -108,7 +111,7 @@ async fn an_export_is_of_one_index_and_writes_go_on_during_it() {
 struct Failing(usize);
 
 impl RowSink for Failing {
-    fn take(&mut self, _: Table, _: &[u8], _: &[u8]) -> Result<(), StoreError> {
+    fn take(&mut self, _: u8, _: &[u8], _: &[u8]) -> Result<(), StoreError> {
         self.0 -= 1;
         if self.0 == 0 { Err(StoreError::SpoolFull("the disk is full".to_owned())) } else { Ok(()) }
     }
@@ -120,12 +123,12 @@ async fn a_sink_that_fails_ends_its_export_and_nothing_else() {
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
     let state_store = node.storage.state_store.clone();
-    let failed = state_store.export(KEYS_AND_AUDIT, Failing(5)).await.err().unwrap();
+    let failed = state_store.export(numbers(KEYS_AND_AUDIT), Failing(5)).await.err().unwrap();
     assert!(matches!(failed, StoreError::SpoolFull(_)), "{failed}");
     node.escrow(20, 30).await;
     node.assert_state();
     state_store.snapshot().await.unwrap();
-    assert!(state_store.export(KEYS_AND_AUDIT, Failing(10_000)).await.is_ok());
+    assert!(state_store.export(numbers(KEYS_AND_AUDIT), Failing(10_000)).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,7 +162,7 @@ async fn a_node_that_closes_does_not_wait_for_an_export() {
     release.send(()).unwrap();
     assert!(matches!(export.await.unwrap(), Err(StoreError::Closed)));
     closing.await.unwrap().unwrap();
-    assert!(matches!(state_store.export(KEYS_AND_AUDIT, Failing(9)).await, Err(StoreError::Closed)));
+    assert!(matches!(state_store.export(numbers(KEYS_AND_AUDIT), Failing(9)).await, Err(StoreError::Closed)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -192,15 +195,13 @@ struct Writing {
 }
 
 impl RowSink for Writing {
-    fn take(&mut self, table: Table, _: &[u8], value: &[u8]) -> Result<(), StoreError> {
-        if table == Table::Key {
+    fn take(&mut self, table: u8, _: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        if table == Table::Key as u8 {
             self.keys.push(format::decode::<KeyRecord>(value).unwrap().id);
         }
         // Before, between and after the rows there are.
         let number = self.next * 37 % 1_000;
-        let command = format::encode(&logged(&sample::escrow(self.next, number)));
-        let position = LogPosition { term: 1, index: self.next };
-        self.state_store.apply(position, Payload::Commands(vec![&command]))?;
+        super::support::apply_unlogged(&self.state_store, self.next, &sample::escrow(self.next, number))?;
         self.next += 1;
         self.generations = self.state_store.stats()?.overlay_generations;
         Ok(())
@@ -221,7 +222,7 @@ async fn an_export_does_not_see_concurrent_writes_to_the_database() {
         let state_store = node.storage.state_store.clone();
         let sink =
             Writing { state_store: state_store.clone(), next: node.next, keys: Vec::new(), generations: 0 };
-        let (sink, upto) = state_store.export(&[Table::Key], sink).await.unwrap();
+        let (sink, upto) = state_store.export(numbers(&[Table::Key]), sink).await.unwrap();
         assert_eq!(upto.index(), node.next - 1);
         let expected: Vec<_> = (0..1_000).step_by(10).map(sample::key_id).collect();
         assert_eq!(sink.keys, expected, "{undo_max_bytes}");
@@ -280,7 +281,7 @@ async fn the_spool_has_everything_about_a_machine_except_secrets() {
     for (at, taken) in [(1_699_999_999_999, 2), (1_700_000_001_500, 2), (1_700_000_002_000, 1)] {
         let as_of = Timestamp(at);
         let sink = MachineSink::new(spools.begin(), Some(as_of)).unwrap();
-        let (sink, upto) = state_store.export(TABLES_WITH_CHANGES, sink).await.unwrap();
+        let (sink, upto) = state_store.export(numbers(TABLES_WITH_CHANGES), sink).await.unwrap();
         assert_eq!(upto.index(), state_store.applied_index());
         spooled = sink.bundles().unwrap().map(|bundle| bundle.unwrap()).collect();
         let around = |bundle: &Bundle| {
@@ -299,7 +300,7 @@ async fn the_spool_has_everything_about_a_machine_except_secrets() {
     assert_eq!(keys.filter(|known| known.history.disclosed_at.is_some()).count(), 1);
 
     let sink = MachineSink::new(spools.begin(), None).unwrap();
-    let (sink, _) = state_store.export(TABLES, sink).await.unwrap();
+    let (sink, _) = state_store.export(numbers(TABLES), sink).await.unwrap();
     assert!(
         sink.bundles().unwrap().all(|bundle| bundle.unwrap().changes.is_empty()),
         "no past unless asked for"
@@ -315,7 +316,7 @@ async fn a_spool_over_its_size_limit_ends_the_report_and_leaves_nothing() {
     let limits = SpoolLimits { max_bytes: 1_000, ..SpoolLimits::default() };
     let spools = Spools::open(folder.path(), limits).unwrap();
     let sink = MachineSink::new(spools.begin(), None).unwrap();
-    let failed = node.storage.state_store.export(TABLES, sink).await.err().unwrap();
+    let failed = node.storage.state_store.export(numbers(TABLES), sink).await.err().unwrap();
     assert!(matches!(failed, StoreError::SpoolFull(_)), "{failed}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     node.escrow(50, 60).await;

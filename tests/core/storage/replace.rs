@@ -3,12 +3,10 @@
 use std::fs;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-use strongroom_domain::testing::logged;
 use strongroom_node::raft::disk_loss::fork;
 use strongroom_node::raft::storage::StorageOptions;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
-use strongroom_store::format::Payload;
 use strongroom_store::quarantine::{Cause, Quarantine, Stage};
 use strongroom_store::replaced::{self, Replaced};
 use strongroom_store::snapshot::SnapshotFile;
@@ -100,14 +98,10 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
     let (_dir, mut node, file) = node_and_file(100).await;
     let next = node.next;
     let command = sample::escrow(next, 100);
-    let bytes = strongroom_store::format::encode(&logged(&command));
     let position = strongroom_values::ids::LogPosition { term: 1, index: next };
-    let record = Payload::Commands(vec![&bytes]).encode();
-    node.storage.log.append(vec![(position, record)], drop).await.unwrap();
-    let applying = {
-        let (state_store, bytes) = (node.storage.state_store.clone(), bytes.clone());
-        tokio::task::spawn_blocking(move || state_store.apply(position, Payload::Commands(vec![&bytes])))
-    };
+    let ((entry, _), state_store) =
+        (node.append(position, &[&command]).await, node.storage.state_store.clone());
+    let applying = tokio::task::spawn_blocking(move || state_store.apply(position, entry));
     replace(&node, file).await.unwrap();
     applying.await.unwrap().unwrap();
     strongroom_domain::testing::apply(&mut node.expected, position, &command).unwrap();

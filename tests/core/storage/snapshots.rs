@@ -8,11 +8,10 @@ use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use strongroom_domain::machines::{USERS_PER_MACHINE_MAX, UserMachine};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::testing::logged;
 use strongroom_node::raft::storage::state_machine::snapshot_of;
 use strongroom_node::raft::storage::{ErasureStep, StorageOptions};
 use strongroom_store::StoreError;
-use strongroom_store::format::{self, Payload};
+use strongroom_store::format::Payload;
 use strongroom_store::log::StoredVote;
 use strongroom_store::scan::ScanLimits;
 use strongroom_store::snapshot::{SnapshotFile, Snapshots};
@@ -472,9 +471,7 @@ async fn a_snapshot_taken_under_writes_is_consistent() {
         move || {
             let mut next = first;
             while !done.load(std::sync::atomic::Ordering::Acquire) {
-                let command = format::encode(&logged(&sample::escrow(next, next)));
-                let position = LogPosition { term: 1, index: next };
-                state_store.apply(position, Payload::Commands(vec![&command])).unwrap();
+                super::support::apply_unlogged(&state_store, next, &sample::escrow(next, next)).unwrap();
                 next += 1;
             }
         }

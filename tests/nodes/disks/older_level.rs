@@ -5,18 +5,13 @@ use std::path::Path;
 
 use serde_json::Value;
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::command::{Action, Command, SalvagedKey};
+use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use strongroom_node::server::offline::OfflineDisk;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_store::format;
-use strongroom_values::ids::RequestId;
-use uuid::Uuid;
 
 use super::copy;
 use crate::common::steps::escrow;
@@ -35,20 +30,7 @@ fn cut_off_onto(test: &TestCluster, disk: &Path) {
     let identity = NodeKey::load(&test.cluster.layout().offline_identity()).expect("read");
     let node = OfflineDisk::open(&data(test, 1), identity.into()).expect("it opens");
     let key = node.pages().next().expect("a page").expect("read").remove(0);
-    let command = Command {
-        request: RequestId(Uuid::max()),
-        at: key.escrowed_at,
-        by: key.escrowed_by.clone(),
-        source: Source { node: 1, address: String::new() }.into(),
-        action: Grown::Released(Action::Salvage(vec![SalvagedKey {
-            key: key.clone(),
-            history: None,
-            seen: Vec::new(),
-            instead_of: None,
-        }])),
-    };
-    let mut unapplied = Unapplied::default();
-    unapplied.collect(key.position, &command);
+    let unapplied = Unapplied { keyrings: Vec::new(), keys: vec![UnappliedKey { key, is_salvaged: true }] };
     fs::create_dir_all(disk.join("cut-off")).expect("a folder");
     fs::write(disk.join("cut-off/1.keys"), format::encode(&unapplied)).expect("written");
 }

@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use crate::common::{needs, program, skip, without_settings};
 
 /// The ports that the stored nodes know each other by.
-const PORTS: std::ops::RangeInclusive<u16> = 31_900..=31_923;
+const PORTS: [std::ops::RangeInclusive<u16>; 2] = [31_700..=31_743, 31_900..=31_923];
 /// A network of its own, where these ports are free; what is started in there ends with it.
 const UNSHARE: [&str; 5] = ["--net", "--pid", "--fork", "--mount-proc", "--kill-child"];
 
@@ -31,7 +31,7 @@ fn python() -> Option<(Command, Option<File>)> {
     let turn = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("released.lock")).expect("a file");
     turn.lock().expect("locked");
     let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    PORTS.into_iter().all(is_free).then(|| (without_settings("python3"), Some(turn)))
+    PORTS.into_iter().flatten().all(is_free).then(|| (without_settings("python3"), Some(turn)))
 }
 
 /// A file of `tests/released`.
@@ -40,11 +40,15 @@ pub fn released(name: &str) -> PathBuf {
 }
 
 fn assert_opens_whole(archive: &str, script: &str) {
+    assert_check_passes(script, [released(archive)]);
+}
+
+fn assert_check_passes(script: &str, arguments: impl IntoIterator<Item = impl AsRef<std::ffi::OsStr>>) {
     let Some((mut python, _turn)) = python() else {
-        let why = "a port from 31900 to 31923 is taken, and this process may not make a network of its own";
+        let why = "a port of the stored nodes is taken, and this process may not make a network of its own";
         return skip(why);
     };
-    let output = python.arg("-B").arg(released(script)).arg(program()).arg(released(archive)).output();
+    let output = python.arg("-B").arg(released(script)).arg(program()).args(arguments).output();
     let output = output.expect("Python 3 is installed");
     let said = [output.stdout, output.stderr].concat();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
@@ -122,6 +126,22 @@ fn the_open_requests_of_0_4_0_and_its_census_hold_on_their_day() {
 fn the_extra_data_of_0_4_0_is_continued() {
     needs!("faketime", "python3", "xz");
     assert_opens_whole("0.4.0.extra.tar.xz", "check_0_2_0_extra.py");
+}
+
+#[test]
+fn the_data_of_0_4_0_opens_whole_after_a_kill_and_in_an_outage() {
+    needs!("python3");
+    assert_check_passes("crashed/check.py", ["killed", "survivor"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_data_of_0_4_0_opens_whole_after_every_other_crash() {
+    needs!("python3");
+    assert_check_passes(
+        "crashed/check.py",
+        ["clean", "log-only", "interrupted", "survivor-restored", "backup"],
+    );
 }
 
 /// Fails, and names them on standard error, if names of `list` are gone.

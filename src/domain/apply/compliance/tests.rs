@@ -61,11 +61,15 @@ impl Rows for MeteredState {
         values.iter().for_each(|value| self.note_read(value));
         Ok(values)
     }
+
+    fn scope(&self) -> Option<&dyn crate::state::Visibility> {
+        None
+    }
 }
 
 impl State for MeteredState {
-    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool) {
-        self.state.write(table, key, row, is_new);
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode) {
+        self.state.write(table, key, row);
         self.written += 1;
         self.written_bytes += self.state.value(table, key).unwrap().unwrap().len();
     }

@@ -1,13 +1,10 @@
-//! The changed rows that a census depends on, as the store notes them.
+//! The changed rows that a census depends on.
 
 use std::collections::BTreeSet;
 
 use crate::compliance::latest::AgentRecord;
 use crate::state::Table;
 use crate::state::growth::AddedRow as _;
-
-/// Most bytes that are noted. Beyond that, all rows count as changed.
-const NOTED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The tables whose row keys are a machine's id, or begin with it and a zero byte.
 const BY_MACHINE: [Table; 9] = [
@@ -24,8 +21,7 @@ const BY_MACHINE: [Table; 9] = [
 /// The tables whose row keys are a key's id. A key that leaves its machine also changes a table in [`BY_MACHINE`].
 const BY_KEY: [Table; 2] = [Table::Key, Table::KeyHistory];
 
-/// The rows that have changed since the last [`take`](Self::take). Every write passes here, so it only copies bytes.
-/// The default means that all rows have changed, as in a state that was just opened or replaced.
+/// The rows that have changed. The default means that all have, as in a state that was just opened or replaced.
 #[derive(Debug, Default)]
 pub struct ChangedRows {
     pub(super) is_listed: bool,
@@ -37,16 +33,16 @@ pub struct ChangedRows {
 }
 
 impl ChangedRows {
-    /// Returns the changes, and begins again without any.
-    pub fn take(&mut self) -> Self {
-        std::mem::replace(self, Self { is_listed: true, ..Self::default() })
+    /// The changes among the rows with these tables and keys.
+    pub fn of<'a>(rows: impl IntoIterator<Item = (u8, &'a [u8])>) -> Self {
+        let mut changed = Self { is_listed: true, ..Self::default() };
+        rows.into_iter().for_each(|(table, key)| changed.note(table, key));
+        changed
     }
 
-    /// Notes a row of the table with this number.
-    pub fn note(&mut self, table: u8, key: &[u8]) {
-        let is_in = |tables: &[Table]| self.is_listed && tables.iter().any(|known| *known as u8 == table);
-        let of_agent = AgentRecord::key_in(table, key).filter(|_| self.is_listed);
-        if let Some(key) = of_agent.or(is_in(&BY_MACHINE).then_some(key)) {
+    fn note(&mut self, table: u8, key: &[u8]) {
+        let is_in = |tables: &[Table]| tables.iter().any(|known| *known as u8 == table);
+        if let Some(key) = AgentRecord::key_in(table, key).or(is_in(&BY_MACHINE).then_some(key)) {
             self.machines.extend_from_slice(&key[..memchr::memchr(0, key).unwrap_or(key.len())]);
             self.machines.push(0);
             if let Some(id) = key.last_chunk::<16>().filter(|_| table == Table::MachineKey as u8) {
@@ -54,9 +50,6 @@ impl ChangedRows {
             }
         } else if is_in(&BY_KEY) {
             self.keys.extend_from_slice(key);
-        }
-        if self.machines.len() + self.keys.len() + self.placed_keys.len() > NOTED_BYTES_MAX {
-            *self = Self::default();
         }
     }
 

@@ -55,13 +55,17 @@ impl Rows for ByteReplica {
     ) -> Result<Vec<Bytes>, StateError> {
         self.state.values(table, prefix, after, limit)
     }
+
+    fn scope(&self) -> Option<&dyn crate::state::Visibility> {
+        None
+    }
 }
 
 impl State for ByteReplica {
-    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode, is_new: bool) {
+    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode) {
         self.added_tables.extend(key.first().filter(|_| table == Table::Review));
         self.note_change(table, key);
-        self.state.write(table, key, row, is_new);
+        self.state.write(table, key, row);
     }
 
     fn remove(&mut self, table: Table, key: &[u8]) {

@@ -4,7 +4,7 @@
 //! entry costs every replica the same whether it holds one command or many, and so does a call. Therefore
 //! only one batch is in flight at a time. A command that finds none in flight is sent immediately, so an idle
 //! cluster adds no delay. Commands that arrive meanwhile form the next batch. Interactive commands, such as
-//! reveals, are never batched and never wait for a batch.
+//! reveals, are never batched, and do not wait until a batch is committed.
 //!
 //! On a busy processor, commands wait in sockets rather than here, so batches would stay small just when their cost
 //! matters. Therefore a batch waits for company if there were many callers a moment ago: see `Company`.
@@ -41,6 +41,12 @@ type SendBatch<T, A> = dyn Fn(Vec<T>) -> Pin<Box<dyn Future<Output = Vec<A>> + S
 /// caller has given up; this bounds the queue.
 pub(in crate::raft) type MemoryPermit = Arc<OwnedSemaphorePermit>;
 
+/// A command in any form.
+pub(in crate::raft) trait Batched {
+    /// Its size when it is encoded.
+    fn bytes(&self) -> usize;
+}
+
 /// Whether a command may share a batch with others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::raft) enum Batching {
@@ -62,7 +68,7 @@ struct CommandWaiter<A> {
     _permit: MemoryPermit,
 }
 
-/// Batches encoded commands of type `T`. Each one gets a result of type `A`.
+/// Batches commands of type `T`. Each one gets a result of type `A`.
 pub(in crate::raft) struct GroupCommit<T, A> {
     queue: mpsc::UnboundedSender<QueuedCommand<T, A>>,
     /// One permit, held by the batch in flight.
@@ -72,7 +78,7 @@ pub(in crate::raft) struct GroupCommit<T, A> {
 
 impl<T, A> GroupCommit<T, A>
 where
-    T: AsRef<[u8]> + Send + 'static,
+    T: Batched + Send + 'static,
     A: Send + 'static,
 {
     /// Starts the duty `name`, which sends batches with `send`. It ends when this value is dropped.
@@ -116,7 +122,7 @@ async fn send_batches<T, A>(
     in_flight: Arc<Semaphore>,
     send: Arc<SendBatch<T, A>>,
 ) where
-    T: AsRef<[u8]>,
+    T: Batched,
     A: Send + 'static,
 {
     while let Some(first) = queued.recv().await {
@@ -170,7 +176,7 @@ impl Company {
 
 /// Takes `first`, the commands queued behind it and their `company`, up to the limits of a batch. Drops
 /// commands whose caller has given up.
-async fn next_batch<T: AsRef<[u8]>, A>(
+async fn next_batch<T: Batched, A>(
     mut first: Option<QueuedCommand<T, A>>,
     queued: &mut mpsc::UnboundedReceiver<QueuedCommand<T, A>>,
     company: Company,
@@ -183,7 +189,7 @@ async fn next_batch<T: AsRef<[u8]>, A>(
         }
         let Some(QueuedCommand { command, waiter }) = next else { break };
         if !waiter.result.is_closed() {
-            bytes += command.as_ref().len();
+            bytes += command.bytes();
             commands.push(command);
             waiters.push(waiter);
         }
@@ -210,6 +216,18 @@ mod tests {
     use futures_util::future::join_all;
 
     use super::*;
+
+    impl Batched for Bytes {
+        fn bytes(&self) -> usize {
+            self.len()
+        }
+    }
+
+    impl Batched for &str {
+        fn bytes(&self) -> usize {
+            self.len()
+        }
+    }
 
     /// A log that writes a batch whenever `gate` permits, and answers each command with
     /// itself and the number of its batch.

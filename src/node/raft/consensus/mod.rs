@@ -8,6 +8,9 @@
 //! | [`leader`] | the write path: commits a command, at this node or through the leader |
 //! | [`forwarding`] | sends commands to the leader, and commits those that other nodes send |
 //! | `group_commit` | batches commands that arrive while others are in flight |
+//! | `log_writer` | at the leader: commits a batch, with the next two |
+//! | [`decide`] | runs the rules, and turns their changes into a log entry |
+//! | [`sequencer`] | appends that entry directly behind the one on which it was decided |
 //! | `read_index`, `quorum` | quorum reads: confirm that the leader still leads |
 //! | `replica`, `keyring` | read this replica, and open its keyring |
 //! | `members` | lists the members and the leader, and connects to them |
@@ -15,16 +18,19 @@
 //! | `peer_side` | answers the Raft messages of other members |
 
 mod changes;
+pub mod decide;
 pub mod forwarding;
 mod group_commit;
 mod keyring;
 pub mod leader;
+mod log_writer;
 mod members;
 mod options;
 mod peer_side;
 pub(in crate::raft) mod quorum;
 mod read_index;
 mod replica;
+pub mod sequencer;
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -55,7 +61,8 @@ pub use self::keyring::AuthorityChange;
 use self::keyring::KeyringCache;
 pub(super) use self::keyring::KeyringChange;
 pub use self::leader::Committed;
-use self::leader::{LogWriter, PROPOSALS_MAX_KIB, log_writer};
+use self::leader::PROPOSALS_MAX_KIB;
+use self::log_writer::{LogWriter, WriteQueue};
 pub use self::members::LEADER_LOST_ELECTIONS;
 pub use self::options::NodeOptions;
 use self::quorum::QuorumClock;
@@ -118,6 +125,7 @@ struct Core {
     /// Free memory for commands in flight, in KiB.
     proposals: Arc<Semaphore>,
     log_writer: LogWriter,
+    write_queue: WriteQueue,
     forwarding: Forwarding,
     reads: OnceLock<ReadIndex>,
     leader_reads: OnceLock<ReadIndex>,
@@ -193,9 +201,11 @@ impl Consensus {
         disk_loss.new_term.begin(raft.clone());
         // The duties of the core outlast `stop`, so that requests in flight still get their answers.
         let duties = Duties::default();
+        let log_writer = LogWriter::new(raft.clone(), storage.clone());
         let consensus = Self {
             core: OpaqueArc::new(Core {
-                log_writer: log_writer(&duties, raft.clone()),
+                write_queue: log_writer.queue(&duties),
+                log_writer,
                 forwarding: Forwarding::new(duties.clone(), raft.clone(), peers.clone()),
                 leader: members::watch_leader(&duties, &raft, &options),
                 duties: duties.until(&stop),

@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
-use strongroom_domain::mutation::Mutation;
 use strongroom_protocol::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
 use strongroom_store::format;
 use strongroom_store::watermark::LogWatermark;
 use strongroom_values::ids::NodeId;
+use strongroom_values::mutation::Mutation;
 
 use super::{Consensus, fatal};
 use crate::raft::error::NodeError;
+use crate::raft::network::peers::PEER_MESSAGE_MAX_BYTES;
 use crate::raft::network::wire::{AppendAnswer, Candidacy};
 use crate::raft::network::{PeerError, SnapshotHeader, envelope};
 use crate::raft::storage::state_machine::snapshot_of;
@@ -91,7 +92,8 @@ impl Consensus {
         let (refuse, refusal) = std::sync::mpsc::channel();
         let requests = frames
             .map(move |frame| {
-                let mut request: AppendEntriesRequest<TypeConfig> = format::decode(&frame.body)?;
+                let mut request: AppendEntriesRequest<TypeConfig> =
+                    format::decode_within::<_, PEER_MESSAGE_MAX_BYTES>(&frame.body)?;
                 check_sender(caller, &request.vote)?;
                 if let Some(core) = weak.upgrade() {
                     let consensus = Self { core };

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
-use strongroom_domain::mutation::Mutation;
 use strongroom_protocol::proto::peer::ReadIndexRequest;
 use strongroom_values::ids::NodeId;
+use strongroom_values::mutation::Mutation;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 

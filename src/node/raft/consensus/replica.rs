@@ -34,7 +34,8 @@ impl Consensus {
 
     /// See [`StateStore::take_changes`](strongroom_store::state_store::StateStore::take_changes).
     pub(crate) fn take_changes(&self) -> Result<(ChangedRows, View), NodeError> {
-        Ok(self.core.storage.state_store.take_changes()?)
+        let (changed, view) = self.core.storage.state_store.take_changes()?;
+        Ok((changed.listed().map(ChangedRows::of).unwrap_or_default(), view))
     }
 
     /// Runs a short read of this replica, such as a few rows or the keyring: on the current thread while the

@@ -24,7 +24,6 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{Instant as _, RaftMetrics, RaftTypeConfig};
-use strongroom_domain::mutation::Mutation;
 use strongroom_store::directory::DataDir;
 use strongroom_store::log::LogState;
 use strongroom_store::other_history::OtherHistory;
@@ -32,6 +31,7 @@ use strongroom_store::snapshot::Snapshots;
 use strongroom_store::watermark::{LogWatermark, RecoveringNote, Shortfall};
 use strongroom_store::{StoreError, replaced};
 use strongroom_values::ids::{LogPosition, NodeId};
+use strongroom_values::mutation::Mutation;
 use tokio::time::sleep;
 
 use super::recovering::request_readmission_of;

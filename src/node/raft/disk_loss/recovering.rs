@@ -55,12 +55,12 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use strongroom_domain::command::Action;
-use strongroom_domain::mutation::Mutation;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::peer::ReadmitRequest;
 use strongroom_store::watermark::Shortfall;
 use strongroom_store::{StoreError, format};
 use strongroom_values::ids::{LogPosition, NodeId, Timestamp};
+use strongroom_values::mutation::Mutation;
 use tokio::time::{sleep, timeout};
 
 use super::member_list::listed_members;

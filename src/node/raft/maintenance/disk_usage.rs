@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use crate::disk::journal::Journal;
 use strongroom_store::directory::Space;
-use strongroom_store::journal::Journal;
 use strongroom_store::state_store::StateStoreStats;
 use strongroom_store::{StoreError, reserve};
 use tokio::time::Instant;

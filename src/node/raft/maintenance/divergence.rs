@@ -6,7 +6,7 @@
 //! - It serves no clients, and tells them to ask another node.
 //! - It still votes and stores the log. Neither depends on the state, the log is not what differs, and the
 //!   others may have no quorum without it.
-//! - It does not stand for election and hands over the leadership, because a leader answers from
+//! - It does not stand for election and hands over the leadership, because a leader decides on
 //!   its state. While it leads, it takes no commands. It stands only if there has been no leader
 //!   for [`LEADERLESS_PATIENCE`]: its log may be the longest, and then no other node can lead
 //!   before the log has been handed on.
@@ -34,9 +34,6 @@
 //!
 //! openraft notices nothing of this: the state has the same index before and after, and no entry
 //! is applied in between.
-//!
-//! If the state is so wrong that an entry cannot be applied to it, the node stops, and
-//! `rescue` fetches another state at the next start.
 //!
 //! A node that applies entries wrongly would soon differ again, so the pauses between repairs grow. Each
 //! repair runs in a task of its own (`repair`). The comparisons go on while a snapshot is

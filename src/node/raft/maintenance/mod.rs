@@ -37,9 +37,9 @@ pub(super) mod rescue;
 pub mod reseal;
 mod voter_comparison;
 
-use strongroom_store::census::CensusFile;
+use crate::disk::census::CensusFile;
+use crate::disk::journal::Journal;
 use strongroom_store::directory::DataDir;
-use strongroom_store::journal::Journal;
 use strongroom_store::spool::{SpoolLimits, Spools};
 use tokio_util::sync::DropGuard;
 

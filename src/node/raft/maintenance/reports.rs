@@ -1,8 +1,8 @@
 //! Reads this node's replica for reports: all rows as of the same index, with or without a quorum.
 
+use crate::disk::census::CensusFile;
+use crate::disk::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_domain::state::Table;
-use strongroom_store::census::CensusFile;
-use strongroom_store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_store::spool::{Spool, Spools};
 use strongroom_values::ids::{LogPosition, Timestamp};
 
@@ -60,6 +60,7 @@ impl Reports {
         tables: &'static [Table],
         sink: MachineSink,
     ) -> Result<(MachineSink, LogPosition), NodeError> {
+        let tables = tables.iter().map(|table| *table as u8).collect();
         let (sink, applied) = self.consensus.storage().state_store.export(tables, sink).await?;
         Ok((sink, applied.position.unwrap_or_default()))
     }

@@ -3,15 +3,12 @@
 
 use std::time::Duration;
 
-use openraft::errors::ClientWriteError;
-use openraft::impls::ProgressResponder;
 use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::command::{Action, AdmitNode, Command, RemoveNode, Reply};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_store::view::Transaction;
+use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{LogPosition, NodeId, RequestId};
-use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::super::error::NodeError;
@@ -19,9 +16,8 @@ use super::candidate::Candidate;
 use super::refused::Refused;
 use super::{ChangeContext, Membership};
 use crate::raft::admission::feature_level;
-use crate::raft::consensus::{KeyringChange, fatal};
+use crate::raft::consensus::KeyringChange;
 use crate::raft::on_own_thread;
-use crate::raft::types::EncodedCommands;
 
 /// Longest a command of a change waits for a majority.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -128,22 +124,7 @@ impl Membership {
 
     /// Commits a command, but only if this node leads in `term`.
     async fn commit_in_term(&self, term: u64, command: &Command) -> Result<Reply, NodeError> {
-        let (responder, answer) = ProgressResponder::complete_only();
-        let commands = EncodedCommands::at_level(command, self.consensus.feature_level()?);
-        let write = self.consensus.raft().write(commands).with_leader(term).responder(responder);
-        write.await.map_err(fatal)?;
-        let unconfirmed = |_| NodeError::Unconfirmed(COMMAND_TIMEOUT);
-        let answer = timeout(COMMAND_TIMEOUT, answer).await.map_err(unconfirmed)?;
-        let answer = answer.map_err(|_| fatal("its replication service has stopped"))?;
-        match answer {
-            Ok(written) => {
-                let reply = written.data.0.into_iter().next().map(|answer| answer.reply);
-                reply.ok_or_else(|| fatal("its replication service did not answer a write"))
-            }
-            Err(ClientWriteError::ForwardToLeader(to)) => Err(NodeError::NotLeader(to.leader_id)),
-            Err(ClientWriteError::LogEntryDiscarded(_)) => Err(NodeError::Unconfirmed(COMMAND_TIMEOUT)),
-            Err(other) => Err(fatal(other)),
-        }
+        Ok(self.consensus.commit_in_term(term, command, COMMAND_TIMEOUT).await?.reply)
     }
 
     fn command(&self, context: &ChangeContext, action: Action) -> Command {

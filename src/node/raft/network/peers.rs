@@ -13,7 +13,7 @@ use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use strongroom_protocol::proto::peer::{Acknowledged, DescribeRequest, DescribeResponse};
 use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls};
-use strongroom_store::format::VALUE_MAX_BYTES;
+use strongroom_store::decision::RECORD_MAX_BYTES;
 use strongroom_store::watermark::LogWatermark;
 use strongroom_util::mutex::lock;
 use strongroom_util::net;
@@ -43,9 +43,9 @@ pub fn process() -> &'static str {
     &PROCESS
 }
 
-/// Largest message from a peer, which is also the largest value that can be decoded. An append contains up to
-/// [`READ_MAX_BYTES`](crate::raft::storage::log_store::READ_MAX_BYTES), plus the entry that exceeds them.
-pub const PEER_MESSAGE_MAX_BYTES: usize = VALUE_MAX_BYTES;
+/// Largest message from a peer. An append contains one entry of any size, or several with up to
+/// [`READ_MAX_BYTES`](crate::raft::storage::log_store::READ_MAX_BYTES). The rest is for what surrounds them.
+pub const PEER_MESSAGE_MAX_BYTES: usize = RECORD_MAX_BYTES + 1024 * 1024;
 /// A client of one peer. Its calls name the intended data directory and cluster.
 pub type PeerClient = PeerServiceClient<InterceptedService<Link, Addressee>>;
 

@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
     use crate::raft::storage::log_store::log_id;
-    use crate::raft::types::{EncodedCommands, Member};
+    use crate::raft::types::Member;
 
     fn leader() -> Vote {
         Vote::new_committed(5, 2)
@@ -123,19 +123,21 @@ mod tests {
     #[test]
     fn replication_keeps_its_released_bytes() {
         let members = Membership::new(vec![[2].into()], BTreeMap::from([(2, Member::default())])).unwrap();
-        let commands = EncodedCommands(vec![vec![7].into()]);
+        let record = [&[1, 3][..], &[0; 16]].concat();
+        let decision = bytes::Bytes::from(record.clone()).try_into().unwrap();
         let payloads =
-            [EntryPayload::Blank, EntryPayload::Normal(commands), EntryPayload::Membership(members)];
+            [EntryPayload::Blank, EntryPayload::Normal(decision), EntryPayload::Membership(members)];
         let append = AppendEntriesRequest::<TypeConfig> {
             vote: leader(),
             prev_log_id: None,
             entries: payloads.map(|payload| Entry { log_id: last(), payload }).into(),
             leader_commit: Some(last()),
         };
-        let bytes: [&[u8]; 6] = [
+        let bytes: [&[u8]; 7] = [
             &[1, 5, 1, 2, 1, 0, 3],
             &[5, 9, 0],
-            &[5, 9, 1, 1, 1, 7],
+            &[5, 9, 1, 18],
+            &record,
             &[5, 9, 2, 1, 1, 2, 1, 2, 0, 0, 0, 16],
             &[0; 16],
             &[1, 5, 9],

@@ -1,9 +1,9 @@
 //! Describes a node whose storage cannot be opened.
 
+use crate::disk::remains::Remains;
 use strongroom_domain::reports::lookup;
 use strongroom_store::StoreError;
 use strongroom_store::quarantine::QuarantineNote;
-use strongroom_store::remains::Remains;
 use strongroom_values::ids::NodeId;
 
 use super::{KnownMembership, Survivor, known_membership};

@@ -27,7 +27,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::peer::{self, DescribeResponse};
 use strongroom_protocol::tls::ExpectedPeer;
 use strongroom_store::StoreError;
-use strongroom_store::format::{self, Payload};
+use strongroom_store::format::Payload;
 use strongroom_store::log::StoredVote;
 use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::{ClusterId, LogPosition, NodeId, Timestamp};
@@ -36,6 +36,7 @@ use uuid::Uuid;
 pub use self::survey::{Allowed, KnownMembership, Loss, Objection, Survey, SurveyedMember, Survivor};
 use super::admission::feature_level;
 use super::consensus::Consensus;
+use super::consensus::decide::decide;
 use super::disk_loss::terms::term_of_the_clock;
 use super::error::NodeError;
 use super::network::peers::{Peers, describe_at};
@@ -159,25 +160,16 @@ impl Storage {
     }
 
     async fn replay(&self, upto: Option<LogPosition>) -> Result<(), StoreError> {
-        let upto = upto.map_or(0, |position| position.index);
-        let mut next = self.state_store.applied().position.map_or(0, |position| position.index + 1);
-        while next <= upto {
-            let batch = self.log.read(next, upto + 1, READ_MAX_BYTES).await.map_err(StoreError::Log)?;
-            let Some((last, _)) = batch.last() else { return Ok(()) };
-            next = last.index + 1;
-            let state_store = self.state_store.clone();
-            let apply = move || {
-                batch.into_iter().try_for_each(|(position, record)| {
-                    let payload = Payload::decode(&record).map_err(|error| StoreError::Entry {
-                        index: position.index,
-                        reason: error.to_string(),
-                    })?;
-                    state_store.apply(position, payload).map(drop)
-                })
-            };
-            spawn_blocking(apply).await.map_err(|panic| StoreError::Stopped(panic.to_string()))??;
-        }
-        Ok(())
+        let end = upto.map_or(0, |position| position.index + 1);
+        let next = self.state_store.applied().position.map_or(0, |position| position.index + 1);
+        let Self { log, state_store, .. } = self.clone();
+        let apply = move || {
+            log.entries(next, end, READ_MAX_BYTES).try_for_each(|entry| {
+                let (position, record) = entry.map_err(StoreError::Log)?;
+                state_store.apply(position, Payload::of_entry(position, &record)?)
+            })
+        };
+        spawn_blocking(apply).await.map_err(|panic| StoreError::Stopped(panic.to_string()))?
     }
 
     /// Describes this storage. `storage` is the identity of its data directory.
@@ -252,7 +244,7 @@ impl Storage {
         // The vote is saved first. It keeps this node from voting for anyone else in the same term.
         let vote = StoredVote { term: position.term, committed: false, node: id };
         self.log.save_vote(vote).await.map_err(StoreError::Log)?;
-        let record = Payload::Membership(&sole_voter(id, member)?).encode();
+        let record = Payload::Membership(sole_voter(id, member)?.into()).encode();
         self.log.append(vec![(position, record)], drop).await.map_err(StoreError::Log)?;
         self.log.sync().await.map_err(StoreError::Log)
     }
@@ -274,18 +266,23 @@ impl Storage {
         let next = self.next_position()?;
         let first = LogPosition { term: next.term.max(term_of_the_clock()), ..next };
         let (state_store, membership) = (self.state_store.clone(), sole_voter(id, member)?);
-        let commands: Vec<_> =
-            commands.iter().map(|command| format::encode(&command.stored(FeatureLevel::FIRST))).collect();
-        let apply = move || {
-            state_store.apply(first, Payload::Membership(&membership))?;
-            let commands = Payload::Commands(commands.iter().map(Vec::as_slice).collect());
-            Ok(state_store.apply(LogPosition { index: first.index + 1, ..first }, commands)?)
-        };
-        if let Some(refused) =
-            on_own_thread(apply).await?.into_iter().find(|reply| matches!(reply, Reply::Refused(_)))
-        {
-            return Err(unexpected(refused));
-        }
+        let commands = commands.to_vec();
+        on_own_thread(move || {
+            state_store.apply(first, Payload::Membership(membership.into()))?;
+            let mut rest = &commands[..];
+            while !rest.is_empty() {
+                let position = LogPosition { index: state_store.applied_index() + 1, ..first };
+                let (decision, answers) = decide(&state_store.view()?, position, rest)?;
+                rest = &rest[answers.len()..];
+                let mut replies = answers.into_iter().map(|answer| answer.reply);
+                if let Some(refused) = replies.find(|reply| matches!(reply, Reply::Refused(_))) {
+                    return Err(unexpected(refused));
+                }
+                state_store.apply(position, Payload::Decision(decision))?;
+            }
+            Ok(())
+        })
+        .await?;
         self.log
             .save_vote(StoredVote { term: first.term, committed: false, node: id })
             .await

@@ -16,7 +16,7 @@ use strongroom_store::log::{self, Log};
 use strongroom_values::ids::{LogPosition, NodeId};
 
 use super::Storage;
-use crate::raft::types::{EncodedCommands, LogId, Member, TypeConfig};
+use crate::raft::types::{LogId, Member, TypeConfig};
 
 /// Most bytes of entries read at once for a follower. The next read continues from there.
 /// Reads for apply have no such bound: openraft counts those in entries.
@@ -176,7 +176,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let records =
-            entries.into_iter().map(|entry| (position(&entry.log_id), encode_entry(&entry))).collect();
+            entries.into_iter().map(|entry| (position(&entry.log_id), payload_of(&entry).encode())).collect();
         self.log.append(records, |result| callback.io_completed(result)).await
     }
 
@@ -212,11 +212,12 @@ pub(in crate::raft) fn decode_membership(bytes: &[u8]) -> io::Result<Membership<
     format::decode(bytes).map_err(|error| invalid("a membership", error))
 }
 
-fn encode_entry(entry: &EntryOf<TypeConfig>) -> Vec<u8> {
+/// The payload of an entry, as the store has it.
+pub fn payload_of(entry: &EntryOf<TypeConfig>) -> Payload {
     match &entry.payload {
-        EntryPayload::Blank => Payload::Blank.encode(),
-        EntryPayload::Normal(commands) => commands.payload().encode(),
-        EntryPayload::Membership(membership) => Payload::Membership(&encode_membership(membership)).encode(),
+        EntryPayload::Blank => Payload::Blank,
+        EntryPayload::Normal(decision) => Payload::Decision(decision.clone()),
+        EntryPayload::Membership(membership) => Payload::Membership(encode_membership(membership).into()),
     }
 }
 
@@ -225,12 +226,8 @@ fn decode_entry(position: LogPosition, record: &Bytes) -> io::Result<EntryOf<Typ
         invalid("a change that is stored on this node's disk (in its Raft log) is damaged", error)
     })? {
         Payload::Blank => EntryPayload::Blank,
-        Payload::Commands(commands) => {
-            // Slices of the record, not copies.
-            let commands = commands.into_iter().map(|command| record.slice_ref(command));
-            EntryPayload::Normal(EncodedCommands(commands.collect()))
-        }
-        Payload::Membership(bytes) => EntryPayload::Membership(decode_membership(bytes)?),
+        Payload::Decision(decision) => EntryPayload::Normal(decision),
+        Payload::Membership(bytes) => EntryPayload::Membership(decode_membership(&bytes)?),
     };
     Ok(Entry { log_id: log_id(position), payload })
 }
@@ -250,7 +247,10 @@ mod tests {
     const ENTRY_BYTES: usize = READ_MAX_BYTES / 5 * 2;
 
     async fn append(log: &Log, indexes: std::ops::RangeInclusive<u64>) {
-        let record = Payload::Commands(vec![&[7; ENTRY_BYTES]]).encode();
+        let member = Member { zone: "z".repeat(ENTRY_BYTES), ..Member::default() };
+        let membership =
+            Membership::new(vec![[1].into()], std::collections::BTreeMap::from([(1, member)])).unwrap();
+        let record = Payload::Membership(encode_membership(&membership).into()).encode();
         let entries = indexes.map(|index| (LogPosition { term: 1, index }, record.clone())).collect();
         log.append(entries, drop).await.unwrap();
         log.sync().await.unwrap();

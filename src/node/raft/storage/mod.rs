@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::{fmt, io};
 
+use crate::disk::cut_off::CutOff;
 use strongroom_store::StoreError;
-use strongroom_store::cut_off::CutOff;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::{FormatError, Payload, VERSION};
 use strongroom_store::log::{Log, LogOptions};
@@ -20,12 +20,14 @@ use strongroom_store::quarantine::{Quarantine, QuarantineNote};
 use strongroom_store::snapshot::Snapshots;
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
 use strongroom_store::watermark::{RecoveringNote, Shortfall, WatermarkFile};
+use strongroom_upgrade::{convert_log, has_old_entries};
 use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::LogPosition;
 
 use self::blocking::BlockingPolicy;
 use self::log_store::LogStore;
 use self::state_machine::StateMachine;
+use crate::disk::replaced::has_more;
 
 /// Sizes and time limits of the storage. Tests use smaller ones.
 #[derive(Debug, Clone, Default)]
@@ -103,12 +105,23 @@ impl HeldLog {
 }
 
 impl Storage {
-    /// Opens the storage in `data`.
+    /// Opens the storage in `data`, and converts the log of an earlier release.
     ///
     /// # Errors
     /// [`StoreError::Newer`] if a newer release wrote to it; otherwise as [`Log::open`],
-    /// [`Snapshots::open`], [`StateStore::open`].
+    /// [`Snapshots::open`], [`StateStore::open`], [`convert_log`].
     pub async fn open(data: &DataDir, options: StorageOptions) -> Result<Self, StoreError> {
+        let storage = Self::open_as_it_is(data, options.clone()).await?;
+        if !has_old_entries(data, &storage.log)? {
+            return Ok(storage);
+        }
+        let converted = convert_log(data, &storage.log, &storage.state_store).await;
+        converted.and(storage.state_store.close().await)?;
+        drop(storage);
+        Self::open_as_it_is(data, options).await
+    }
+
+    async fn open_as_it_is(data: &DataDir, options: StorageOptions) -> Result<Self, StoreError> {
         let paths = (data.log(), data.snapshots(), data.database());
         let (watermark_file, members) = (data.watermark_file(), data.members());
         let notes = (data.quarantine(), data.recovering_note(), data.other_history());
@@ -122,7 +135,8 @@ impl Storage {
             let log = Log::open(&log_dir, &options.log)?;
             refuse_newer_entries(&log, &log_dir)?;
             let snapshots = || Snapshots::open(&snapshots_dir);
-            let state_store = StateStore::open_beside(&database_dir, &options.machine, snapshots, &log)?;
+            let state_store =
+                StateStore::open_beside(&database_dir, &options.machine, snapshots, &log, has_more)?;
             let watermark_file = WatermarkFile::open(&watermark_file)?;
             let was_member = state_store.applied().position.is_some() || members.exists();
             check_for_losses(&log, &watermark_file, &recovering, was_member)?;

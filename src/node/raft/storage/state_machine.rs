@@ -9,7 +9,6 @@ use openraft::alias::{EntryOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::entry::EntryPayload;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{OptionalSend, Snapshot, SnapshotMeta, StoredMembership};
-use strongroom_store::format::Payload;
 use strongroom_store::quarantine::QuarantineNote;
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_store::state_store::StateStore;
@@ -18,19 +17,15 @@ use tokio::time::{Instant, sleep};
 
 use super::Storage;
 use super::blocking::run_blocking;
-use super::log_store::{decode_membership, encode_membership, log_id, position};
-use crate::raft::types::{LogId, Replies, TypeConfig};
+use super::log_store::{decode_membership, log_id, payload_of, position};
+use crate::raft::types::{LogId, TypeConfig};
 
 /// Most entries applied in one batch. Their callers are answered after it.
 pub const APPLY_BATCH_MAX: usize = 256;
 
-/// Most machines that a batch may concern if it is applied on a runtime thread. That is a full group of escrows,
-/// and takes a few milliseconds. The other runtime threads go on meanwhile.
-const APPLY_IN_PLACE_MACHINES_MAX: usize = 192;
-/// The size of a usual command about one machine.
-const ONE_MACHINE_BYTES: usize = 320;
-/// The size of a contact, the smallest item of a command about many machines.
-const CONTACT_BYTES: usize = 48;
+/// Most bytes of rows that are applied on a runtime thread. That is a full group of escrows, and takes a few
+/// milliseconds. The other runtime threads go on meanwhile.
+const APPLY_IN_PLACE_MAX_BYTES: usize = 256 * 1024;
 
 /// How long to retry the installation of a snapshot if the disk fails. No entries are applied meanwhile.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -81,9 +76,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut batches = entries.ready_chunks(APPLY_BATCH_MAX);
         while let Some(batch) = batches.next().await {
             let batch = batch.into_iter().collect::<io::Result<Vec<_>>>()?;
-            let machines = batch.iter().map(|(entry, _)| machines_in(entry)).sum::<usize>();
-            let is_short =
-                machines <= APPLY_IN_PLACE_MACHINES_MAX && self.storage.state_store.applies_at_once();
+            let bytes = batch.iter().map(|(entry, _)| bytes_of_rows(entry)).sum::<usize>();
+            let is_short = bytes <= APPLY_IN_PLACE_MAX_BYTES && self.storage.state_store.applies_at_once();
             let state_store = self.storage.state_store.clone();
             let apply = move || {
                 batch.into_iter().try_for_each(|(entry, caller)| apply_one(&state_store, &entry, caller))
@@ -135,12 +129,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Estimates how many machines an entry concerns, without decoding it. Each costs reads of the database, however few
-/// bytes name it.
-fn machines_in(entry: &EntryOf<TypeConfig>) -> usize {
-    let machines = |bytes: usize| 1 + bytes.saturating_sub(ONE_MACHINE_BYTES) / CONTACT_BYTES;
+fn bytes_of_rows(entry: &EntryOf<TypeConfig>) -> usize {
     match &entry.payload {
-        EntryPayload::Normal(commands) => commands.0.iter().map(|command| machines(command.len())).sum(),
+        EntryPayload::Normal(decision) => decision.record().len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
     }
 }
@@ -152,29 +143,13 @@ fn apply_one(
     entry: &EntryOf<TypeConfig>,
     caller: Option<ApplyResponder<TypeConfig>>,
 ) -> io::Result<()> {
-    let applied = apply_entry(state_store, entry).inspect_err(|error| {
+    state_store.apply(position(&entry.log_id), payload_of(entry)).inspect_err(|error| {
         tracing::error!(%error, index = entry.log_id.index, "this replica stops applying");
     })?;
     if let Some(caller) = caller {
-        caller.send(applied);
+        caller.send(());
     }
     Ok(())
-}
-
-/// Applies one log entry of any kind. Blocks.
-///
-/// # Errors
-/// As [`StateStore::apply`].
-pub fn apply_entry(state_store: &StateStore, entry: &EntryOf<TypeConfig>) -> io::Result<Replies> {
-    let at = position(&entry.log_id);
-    let replies = match &entry.payload {
-        EntryPayload::Blank => state_store.apply_and_answer(at, Payload::Blank),
-        EntryPayload::Normal(commands) => state_store.apply_and_answer(at, commands.payload()),
-        EntryPayload::Membership(membership) => {
-            state_store.apply_and_answer(at, Payload::Membership(&encode_membership(membership)))
-        }
-    };
-    Ok(Replies(replies?))
 }
 
 /// Writes snapshots while new entries are applied.
@@ -249,30 +224,5 @@ fn stored_membership(applied: &applied::Applied) -> io::Result<StoredMembershipO
         Some((position, bytes)) => {
             Ok(StoredMembership::new(Some(log_id(*position)), decode_membership(bytes)?))
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use strongroom_domain::apply::COMPLIANCE_BATCH_MAX;
-    use strongroom_domain::command::{Action, Contact};
-    use strongroom_domain::testing;
-    use strongroom_store::format;
-    use strongroom_values::ids::Role;
-
-    use super::*;
-    use crate::raft::types::EncodedCommands;
-
-    #[test]
-    fn a_group_of_escrows_is_applied_in_place_and_fewer_bytes_of_contacts_are_not() {
-        let machines = |count, action| {
-            let command = format::encode(&testing::logged(&testing::command(1, Role::Importer, action)));
-            let payload = EntryPayload::Normal(EncodedCommands(vec![command.into(); count]));
-            machines_in(&openraft::Entry { log_id: log_id(Default::default()), payload })
-        };
-        assert_eq!(machines(128, Action::Escrow(testing::escrow(1))), 128);
-        let contact = Contact { machine: testing::machine(), at: testing::day(20_000), digest: [7; 32] };
-        let contacts = Action::NoteContact(vec![contact; COMPLIANCE_BATCH_MAX]);
-        assert!(machines(1, contacts) > APPLY_IN_PLACE_MACHINES_MAX);
     }
 }

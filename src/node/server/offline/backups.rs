@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use crate::disk::remains::Remains;
 use strongroom_store::StoreError;
-use strongroom_store::remains::Remains;
 use strongroom_util::private_file::directory_of;
 use strongroom_values::order::Order as _;
 

@@ -1,5 +1,5 @@
 //! The keys on the disk of one node, opened without a running node: with the organisation's offline identity, or any
-//! other identity that the keyring is sealed to. The disk may be damaged, and [is not changed](strongroom_store::remains).
+//! other identity that the keyring is sealed to. The disk may be damaged, and [is not changed](crate::disk::remains).
 //!
 //! This is the last resort when no node is left. There is no authorisation and no audit; keeping the offline
 //! identity locked away takes their place.
@@ -8,6 +8,7 @@ mod backups;
 
 use std::path::Path;
 
+use crate::disk::remains::Remains;
 use strongroom_domain::access::approvals::need;
 use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
@@ -17,7 +18,6 @@ use strongroom_domain::reports::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, Fou
 use strongroom_domain::salvage::LostChange;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::StoreError;
-use strongroom_store::remains::Remains;
 use strongroom_values::ids::LogPosition;
 
 use super::ServerError;

@@ -1,10 +1,10 @@
 //! A restore in place on a node that cannot start: its log is damaged, or its identity.
 
+use crate::disk::remains::Remains;
 use strongroom_config::Config;
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::log::scan::ScannedLog;
-use strongroom_store::remains::Remains;
 use strongroom_store::staging::Staging;
 
 use super::{RecoverError, RecoveryOrder, RecoveryPlan, objections};

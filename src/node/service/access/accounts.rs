@@ -10,7 +10,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{
     self, ImportAccountsRequest, ImportAccountsResponse, ListAccountsRequest, ListAccountsResponse,
 };
-use strongroom_store::view::Transaction;
+use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{Invalid, LogPosition, UserName};
 use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
 

@@ -13,7 +13,7 @@ use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::{
     self as proto, CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
 };
-use strongroom_store::view::Transaction;
+use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{Invalid, LogPosition, MachineId, Timestamp};
 use strongroom_values::limits::USERS_MAX;
 

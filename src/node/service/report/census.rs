@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::disk::machines::MachineSink;
 use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::sources::SecretRecord;
@@ -16,7 +17,6 @@ use strongroom_domain::reports::kept::{DetailCounts, DetailFilter, Figures, List
 use strongroom_domain::reports::{Bundle, Condition, MachineFilter, MachineQuery, lookup};
 use strongroom_domain::state::StateError;
 use strongroom_store::StoreError;
-use strongroom_store::spool::machines::MachineSink;
 use strongroom_store::view::View;
 use strongroom_values::ids::{MachineId, Timestamp};
 use strongroom_values::words::Status;

@@ -20,6 +20,7 @@ pub(super) mod upkeep;
 
 use std::sync::Arc;
 
+use crate::disk::machines::MachineSink;
 use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::audit::query::{Filter, Window};
@@ -31,7 +32,6 @@ use strongroom_protocol::proto::{
     Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow,
 };
 use strongroom_store::spool::Spool;
-use strongroom_store::spool::machines::MachineSink;
 use strongroom_store::view::View;
 use strongroom_values::ids::{LogPosition, MachineId, Role, Timestamp};
 

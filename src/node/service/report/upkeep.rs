@@ -286,8 +286,7 @@ mod tests {
     #[test]
     fn after_a_panic_with_the_keeper_all_machines_are_counted_again() {
         let censuses = Censuses::default();
-        let mut changed = ChangedRows::default();
-        changed.take();
+        let changed = ChangedRows::of([]);
         let is_current = |keeper: &mut CensusKeeper| {
             keeper.note(&changed);
             keeper.census().is_current

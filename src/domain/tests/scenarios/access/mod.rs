@@ -40,6 +40,7 @@ use strongroom_domain::access::credentials::source::{Source, Subject};
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge};
 use strongroom_domain::access::names::{domain_by, sealed_for};
+use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::command::{
     Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy,
 };
@@ -136,6 +137,14 @@ impl Fleet {
             source: source.clone().into(),
             ..command(self.replica.index.into(), Role::Node, action)
         }
+    }
+
+    /// What is kept of the entry of a command that is cut off the log. The state stays as it is.
+    fn cut_off(&mut self, by: &Caller, action: Action) -> Unapplied {
+        let before = self.replica.state.clone();
+        self.try_to(by, action);
+        let after = std::mem::replace(&mut self.replica.state, before);
+        strongroom_domain::testing::cut_off(&self.replica.state, &after)
     }
 
     fn try_to(&mut self, by: &Caller, action: Action) -> Reply {

@@ -2,13 +2,11 @@
 
 use strongroom_domain::access::names::domain_of;
 use strongroom_domain::apply::salvaged;
-use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
-use strongroom_values::ids::LogPosition;
 
 use super::*;
 
@@ -196,9 +194,9 @@ fn a_returned_machine_keeps_the_domain_of_its_agent() {
 
 #[test]
 fn a_key_that_was_cut_off_the_log_does_not_go_to_a_later_user() {
-    let (mut fleet, laptop, mut cut_off) = (Fleet::new(), named("PC-1"), Unapplied::default());
+    let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
     let escrow = Action::Escrow(fleet.key("PC-1", "", 1, Some(ADA)));
-    cut_off.collect(LogPosition::default(), &fleet.command(&laptop, escrow));
+    let cut_off = fleet.cut_off(&laptop, escrow);
     fleet.wait(2);
     fleet.escrow(&laptop, 2, Some(BEN));
     fleet.salvage(Vec::from_iter(cut_off.keys[0].judged(&fleet.replica.state).unwrap()));

@@ -8,8 +8,8 @@ use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::kept::STEP_MACHINES;
 use strongroom_domain::reports::search::list::described_by;
 use strongroom_domain::reports::search::term::{Field, Needle};
+use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::{StateExt as _, Table};
 use strongroom_domain::testing::{TestReplica, day};
 use strongroom_values::ids::Role;
 use strongroom_values::words::{FindingKind, ReasonKind, Status};
@@ -184,7 +184,7 @@ fn a_census_that_loses_track_is_still_shown_and_counts_again() {
     let mut other = state.clone();
     [&b"PC-0000"[..], b"PC-0200", b"PC-0256"].iter().for_each(|id| other.delete::<MachineRecord>(id));
     other.put(&machine("NEW"));
-    (0..100_000).for_each(|_| follower.changed.note(Table::Machine as u8, &[b'x'; 63]));
+    follower.is_listed = false;
     follower.seen.clone_from(&other);
     follower.note(&other);
     let shown = follower.keeper.census();

@@ -27,15 +27,17 @@ use super::properties::commands::commands;
 #[derive(Default)]
 pub(super) struct Follower {
     keeper: CensusKeeper,
-    changed: ChangedRows,
+    /// Otherwise every row counts as changed.
+    is_listed: bool,
     seen: Memory,
 }
 
 impl Follower {
     fn note(&mut self, state: &Memory) {
-        state.differences(&self.seen).for_each(|(table, key)| self.changed.note(table as u8, key));
+        let listed = ChangedRows::of(state.differences(&self.seen).map(|(table, key)| (table as u8, key)));
+        self.keeper.note(&if self.is_listed { listed } else { ChangedRows::default() });
         self.seen.clone_from(state);
-        self.keeper.note(&self.changed.take());
+        self.is_listed = true;
     }
 
     /// Returns whether the census is current.

@@ -6,24 +6,23 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
+use strongroom_domain::command::Command;
 use strongroom_domain::latest::StoredCommand;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::metadata::{NOT_BEGUN_KEY, TraceId};
 use strongroom_protocol::proto::peer::{
-    Envelope, ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
+    ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
 };
 use strongroom_protocol::proto::status_text;
 use strongroom_store::format;
 use strongroom_util::mutex::lock;
-use strongroom_values::ids::{NodeId, Timestamp};
+use strongroom_values::ids::NodeId;
 use strongroom_values::refusal::Refusal;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::Consensus;
-use super::group_commit::{Batching, COMMANDS_PER_GROUP_MAX, GroupCommit, MemoryPermit};
+use super::group_commit::{Batched, Batching, COMMANDS_PER_GROUP_MAX, GroupCommit, MemoryPermit};
 use super::leader::{Attempt, COMMAND_MAX_BYTES, Committed, PROPOSE_TIMEOUT, Proposal};
 use crate::duties::Duties;
 use crate::raft::error::NodeError;
@@ -31,36 +30,33 @@ use crate::raft::network::PeerError;
 use crate::raft::network::peers::{PeerClient, Peers};
 use crate::raft::types::Raft;
 
-/// A command that another node forwarded, checked to be one that every replica can apply.
+/// A command that another node forwarded.
 pub struct Forwarded {
-    body: Bytes,
-    /// When the command was given, according to the node that forwards it.
-    at: Timestamp,
-    /// The node that took the command from its client, according to the command.
-    pub source: NodeId,
-    /// Name of the action, for the log.
-    kind: &'static str,
-    /// The feature level that the command needs.
-    requires: FeatureLevel,
-    is_routine: bool,
+    command: Command,
+    encoded: Bytes,
 }
 
 impl Forwarded {
     /// Decodes a command.
     ///
     /// # Errors
-    /// [`PeerError::Decode`] or [`PeerError::TooLarge`] if no replica could apply it. As a log entry, such a
-    /// command would stop all of them.
-    pub fn decode(body: Bytes) -> Result<Self, NodeError> {
-        if body.len() > COMMAND_MAX_BYTES {
-            return Err(PeerError::TooLarge { bytes: body.len() }.into());
+    /// [`PeerError::Decode`], [`PeerError::TooLarge`].
+    pub fn decode(encoded: Bytes) -> Result<Self, NodeError> {
+        if encoded.len() > COMMAND_MAX_BYTES {
+            return Err(PeerError::TooLarge { bytes: encoded.len() }.into());
         }
-        let stored: StoredCommand<'_> = format::decode(&body)?;
-        let (form, command) = (stored.level_of_form(), stored.into_command());
-        let is_routine = command.action.is_routine();
-        let kind = command.action.kind();
-        let requires = command.required_level().max(form);
-        Ok(Self { body, at: command.at, source: command.source.node, kind, requires, is_routine })
+        Ok(Self { command: format::decode(&encoded).map(StoredCommand::into_command)?, encoded })
+    }
+
+    /// The node that took the command from its client, according to the command.
+    pub fn source(&self) -> NodeId {
+        self.command.source.node
+    }
+}
+
+impl Batched for ForwardedCommand {
+    fn bytes(&self) -> usize {
+        self.body.len()
     }
 }
 
@@ -72,10 +68,12 @@ impl Consensus {
     /// has lost contact with the majority: nothing was written. [`NodeError::Unconfirmed`]
     /// if the command may still take effect.
     pub async fn commit_forwarded(&self, forwarded: Forwarded) -> Result<Committed, NodeError> {
-        let Forwarded { body: command, at, source, kind, requires, is_routine } = forwarded;
-        let permit = self.memory_permit(command.len())?;
+        let Forwarded { command, encoded } = forwarded;
+        let (kind, source, is_routine) =
+            (command.action.kind(), command.source.node, command.action.is_routine());
+        let (requires, permit) = (command.required_level(), self.memory_permit(encoded.len())?);
         let batching = if is_routine { Batching::Always } else { Batching::Never };
-        let proposal = Proposal { command, at, batching, requires, permit };
+        let proposal = Proposal { command: Arc::new(command), encoded, batching, requires, permit };
         let committed = timeout(PROPOSE_TIMEOUT, self.commit(proposal)).await;
         let committed = committed.map_err(|_| NodeError::Unconfirmed(PROPOSE_TIMEOUT))??;
         let index = committed.position.index;
@@ -94,11 +92,11 @@ impl Consensus {
         leader: NodeId,
         proposal: Proposal,
     ) -> Result<Attempt<Committed>, NodeError> {
-        let Proposal { command, batching, requires, permit, .. } = proposal;
+        let Proposal { encoded, batching, requires, permit, .. } = proposal;
         // If the feature level may not allow the command yet, the leader first asks all members what they
         // support. Other commands must not wait for that.
         let batching = if self.is_allowed(requires)? { batching } else { Batching::Never };
-        attempt(self.core.forwarding.commit(leader, command, permit, batching).await)
+        attempt(self.core.forwarding.commit(leader, encoded, permit, batching).await)
     }
 }
 
@@ -111,7 +109,7 @@ fn attempt(outcome: ForwardingOutcome) -> Result<Attempt<Committed>, NodeError> 
         Err(status) if status.code() == Code::AlreadyExists => {
             Err(Refusal::Conflict(status.message().to_owned()).into())
         }
-        // tonic also uses this code if the answer was cut off. The command may be committed.
+        // The leader may have failed after it has appended the entry.
         Err(status) if status.code() == Code::Internal => {
             tracing::debug!(
                 status = status_text(&status),
@@ -225,23 +223,10 @@ async fn propose_many(
     mut client: PeerClient,
     commands: Vec<ForwardedCommand>,
 ) -> Result<Vec<ForwardingOutcome>, Status> {
-    let mut request = tonic::Request::new(ProposeManyRequest { commands: commands.clone() });
+    let mut request = tonic::Request::new(ProposeManyRequest { commands });
     request.set_timeout(PROPOSE_TIMEOUT);
-    match client.propose_many(request).await {
-        Ok(answer) => Ok(answer.into_inner().outcomes.into_iter().map(decode_outcome).collect()),
-        // The leader runs release 0.1.0, which takes one command a call.
-        Err(status) if status.code() == Code::Unimplemented => {
-            Ok(join_all(commands.into_iter().map(|command| propose_one(client.clone(), command))).await)
-        }
-        Err(status) => Err(call_error(status)),
-    }
-}
-
-/// Forwards one command by the call that release 0.1.0 has.
-async fn propose_one(mut client: PeerClient, command: ForwardedCommand) -> ForwardingOutcome {
-    let mut request = tonic::Request::new(Envelope { body: command.body, ..Envelope::default() });
-    request.set_timeout(PROPOSE_TIMEOUT);
-    decode_committed(&client.propose(request).await?.into_inner().body)
+    let answer = client.propose_many(request).await.map_err(call_error)?;
+    Ok(answer.into_inner().outcomes.into_iter().map(decode_outcome).collect())
 }
 
 /// Converts the error of a whole call. The leader reports refusals per command, so these two codes were

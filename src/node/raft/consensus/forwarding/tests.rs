@@ -110,11 +110,6 @@ async fn an_invalid_command_fails_alone_and_not_its_batch() {
     let too_many = vec![forwarded(body(&escrow(2, 5))); COMMANDS_PER_GROUP_MAX + 1];
     assert_eq!(propose_many(client.clone(), too_many).await.unwrap_err().code(), Code::InvalidArgument);
 
-    // The call that release 0.1.0 uses, in both directions.
-    let [kept, refused] = [body(&escrow(2, 7)), body(&for_another)].map(forwarded);
-    assert!(propose_one(client.clone(), kept).await.is_ok());
-    assert_eq!(propose_one(client.clone(), refused).await.unwrap_err().code(), Code::PermissionDenied);
-
     // A node that does not lead reports for each command that nothing was begun.
     let not_leading = first.node.member_client(2).expect("a member");
     let outcomes = propose_many(not_leading, vec![forwarded(body(&escrow(1, 6)))]).await.unwrap();
@@ -125,7 +120,7 @@ async fn an_invalid_command_fails_alone_and_not_its_batch() {
     }
 }
 
-/// The connection to a leader of release 0.1.0 breaks in the middle of its answer.
+/// The connection to the leader breaks in the middle of its answer.
 #[tokio::test]
 async fn an_answer_that_was_cut_off_leaves_the_outcome_unknown() {
     let cut_off = tower::service_fn(|_: Request<tonic::body::Body>| async {
@@ -134,9 +129,10 @@ async fn an_answer_that_was_cut_off_leaves_the_outcome_unknown() {
         let answer = Response::builder().header("content-type", "application/grpc");
         Ok::<_, std::convert::Infallible>(answer.body(axum::body::Body::from(frame.to_vec())).unwrap())
     });
-    let status = PeerServiceClient::new(cut_off).propose(Envelope::default()).await.unwrap_err();
+    let status =
+        PeerServiceClient::new(cut_off).propose_many(ProposeManyRequest::default()).await.unwrap_err();
     assert_eq!(status.code(), Code::Internal, "the code that tonic reports: {status}");
-    assert!(matches!(attempt(Err(status)), Ok(Attempt::Unknown)));
+    assert!(matches!(attempt(Err(call_error(status))), Ok(Attempt::Unknown)));
     let refused = Status::resource_exhausted("overloaded");
     assert!(matches!(attempt(Err(refused)), Ok(Attempt::Refused(_))), "nothing was written");
 }

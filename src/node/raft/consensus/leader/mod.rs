@@ -11,27 +11,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
 use strongroom_domain::apply::too_new;
 use strongroom_domain::command::{Command, Reply};
-use strongroom_domain::latest::{Answer, Denial, StoredCommand};
+use strongroom_domain::latest::{Answer, Denial};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::format;
-use strongroom_values::ids::{LogPosition, NodeId, Timestamp};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use strongroom_values::ids::{LogPosition, NodeId};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tonic::{Code, Status};
 
 use super::Consensus;
 pub use super::forwarding::Forwarded;
-use super::group_commit::{Batching, GroupCommit, MemoryPermit};
-use crate::duties::Duties;
+use super::group_commit::{Batching, MemoryPermit};
+use super::log_writer::Undecided;
+use super::sequencer::WriteError;
 use crate::metrics::ProposalOutcome;
 use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::admission::feature_level;
 use crate::raft::error::NodeError;
-use crate::raft::storage::log_store::position;
-use crate::raft::types::{EncodedCommands, Raft};
 
 /// Longest a proposal waits for a quorum. It is longer than an election with the default timing
 /// ([`RaftSettings::leaderless_ms`](strongroom_config::RaftSettings::leaderless_ms)), and shorter than a client's
@@ -77,12 +75,12 @@ impl From<Committed> for (LogPosition, Answer) {
     }
 }
 
-/// An encoded command on its way into the log.
+/// A command on its way to the leader's decision.
 #[derive(Clone)]
 pub(super) struct Proposal {
-    pub(super) command: Bytes,
-    /// The timestamp in the command.
-    pub(super) at: Timestamp,
+    pub(super) command: Arc<Command>,
+    /// The same, as it is forwarded.
+    pub(super) encoded: Bytes,
     pub(super) batching: Batching,
     /// The feature level that the command needs.
     pub(super) requires: FeatureLevel,
@@ -129,8 +127,10 @@ impl Consensus {
     ) -> BoxFuture<'a, Result<Committed, NodeError>> {
         let command = command.into();
         Box::pin(async move {
-            let outcome = match self.feature_level() {
-                Ok(level) => self.commit_in_form(&command, level, limit).await,
+            let outcome = match self.proposal(command) {
+                Ok(proposal) => {
+                    self.ask_leader(limit, |leader| self.commit_at(leader, proposal.clone())).await
+                }
                 Err(error) => Err(error),
             };
             self.options().metrics.raft.proposals.count(match &outcome {
@@ -144,36 +144,31 @@ impl Consensus {
         })
     }
 
-    /// Commits `command` in the form of `level`, which is the level of this replica. If that lags, the form may lack the
-    /// credential that the cluster asks for by now. Apply then changes nothing, and the command is sent again with it.
-    pub(super) fn commit_in_form<'a>(
-        &'a self,
-        command: &'a Command,
-        level: FeatureLevel,
+    /// Commits a command, but only if this node leads in `term`.
+    ///
+    /// # Errors
+    /// [`NodeError::NotLeader`] if it does not; [`NodeError::Unconfirmed`] after `limit`.
+    pub(in crate::raft) async fn commit_in_term(
+        &self,
+        term: u64,
+        command: &Command,
         limit: Duration,
-    ) -> BoxFuture<'a, Result<Committed, NodeError>> {
-        Box::pin(async move {
-            let (began, proposal) = (Instant::now(), self.proposal(command, level)?);
-            let committed = self.ask_leader(limit, |leader| self.commit_at(leader, proposal.clone())).await?;
-            if committed.denial != Some(Denial::NoCredential) || level >= FeatureLevel::VERSION_0_3 {
-                return Ok(committed);
-            }
-            self.commit_in_form(command, FeatureLevel::VERSION_0_3, limit.saturating_sub(began.elapsed()))
-                .await
-        })
+    ) -> Result<Committed, NodeError> {
+        let alone = Undecided { command: Arc::new(command.clone()), bytes: encode(command).len() };
+        let written = timeout(limit, self.core.log_writer.write(vec![alone], Some(term))).await;
+        outcome_of(written.map_err(|_| NodeError::Unconfirmed(limit))?.pop(), limit)
     }
 
     /// Checks that this node may take `command` now, and encodes it.
-    fn proposal(&self, command: &Command, level: FeatureLevel) -> Result<Proposal, NodeError> {
+    fn proposal(&self, command: Cow<'_, Command>) -> Result<Proposal, NodeError> {
         if let Some(skew) = self.clock_fault() {
             return Err(NodeError::Clock(skew));
         }
         self.core.disk_space.check(&command.action)?;
         let batching = if command.action.is_routine() { Batching::WhenBusy } else { Batching::Never };
-        let (at, requires) = (command.at, command.required_level());
-        let command = Bytes::from(format::encode(&command.stored(level)));
-        let permit = self.memory_permit(command.len())?;
-        Ok(Proposal { command, at, batching, requires, permit })
+        let (encoded, requires) = (encode(&command), command.required_level());
+        let permit = self.memory_permit(encoded.len())?;
+        Ok(Proposal { command: Arc::new(command.into_owned()), encoded, batching, requires, permit })
     }
 
     /// Reserves memory for a command of `bytes`.
@@ -205,8 +200,8 @@ impl Consensus {
 
     /// Commits a proposal as the leader.
     pub(super) async fn commit(&self, proposal: Proposal) -> Result<Committed, NodeError> {
-        let Proposal { command, at, batching, requires, permit } = proposal;
-        // The reply would come from this node's state, which is wrong.
+        let Proposal { mut command, encoded, batching, requires, permit } = proposal;
+        // The decision would be made on this node's state, which is wrong.
         if let Some(why) = self.quarantine() {
             return Err(NodeError::Quarantined(why));
         }
@@ -219,38 +214,21 @@ impl Consensus {
             return Err(NodeError::NoQuorum(fresh));
         }
         self.check_allowed(requires).await?;
-        let command = self.with_credible_stamp(command, at)?;
-        let began = Instant::now();
-        let committed = match self.core.log_writer.submit(command, permit, batching).await {
-            Some(Ok(committed)) => committed,
-            Some(Err(WriteError::Discarded)) => return Err(NodeError::Unconfirmed(fresh)),
-            Some(Err(WriteError::Failed(why))) => return Err(NodeError::Fatal(why)),
-            Some(Err(WriteError::NotLeader(leader))) => return Err(NodeError::NotLeader(leader)),
-            None => {
-                return Err(NodeError::Fatal("its replication service did not answer a write".to_owned()));
-            }
-        };
+        // A leader whose own clock is wrong cannot judge the timestamp.
+        let now = self.core.clock.now();
+        if !is_credible(command.at, now) && self.clock_fault().is_none() {
+            let (source, stamp) = (command.source.node, command.at);
+            tracing::warn!(source, %stamp, "a command from the future counts as given now");
+            Arc::make_mut(&mut command).at = now;
+        }
+        let (began, undecided) = (Instant::now(), Undecided { command, bytes: encoded.len() });
+        let committed = outcome_of(self.core.write_queue.submit(undecided, permit, batching).await, fresh)?;
         self.options().metrics.raft.commit.observe(began.elapsed());
         Ok(committed)
     }
 
-    /// Replaces the timestamp of a command with this leader's time, if it is too far ahead.
-    fn with_credible_stamp(&self, encoded: Bytes, stamp: Timestamp) -> Result<Bytes, NodeError> {
-        let now = self.core.clock.now();
-        // A leader whose own clock is wrong cannot judge the timestamp.
-        if is_credible(stamp, now) || self.clock_fault().is_some() {
-            return Ok(encoded);
-        }
-        let mut command: StoredCommand<'_> = format::decode(&encoded)?;
-        command.at = now;
-        let restamped = format::encode(&command).into();
-        let source = command.into_command().source.node;
-        tracing::warn!(source, %stamp, "a command from the future counts as given now");
-        Ok(restamped)
-    }
-
-    /// Refuses a command that the cluster's feature level does not allow, before it is in the log: a member
-    /// of an older release could not read the entry. Apply checks again.
+    /// Refuses a command that the cluster's feature level does not allow: a member of an older release
+    /// could not read its rows. Apply checks again.
     async fn check_allowed(&self, requires: FeatureLevel) -> Result<(), NodeError> {
         if self.is_allowed(requires)? {
             return Ok(());
@@ -341,45 +319,22 @@ impl Consensus {
     }
 }
 
-/// Writes commands to this node's log while it leads. Each batch becomes one entry.
-pub(super) type LogWriter = GroupCommit<Bytes, Result<Committed, WriteError>>;
-
-/// Why a command is not known to be committed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum WriteError {
-    /// A newer leader may have overwritten the entry.
-    Discarded,
-    /// openraft has stopped, for this reason.
-    Failed(String),
-    /// Another node leads, if it is known. Nothing was written.
-    NotLeader(Option<NodeId>),
+/// A command as a node forwards it.
+pub(super) fn encode(command: &Command) -> Bytes {
+    format::encode(&command.stored(FeatureLevel::SUPPORTED)).into()
 }
 
-/// Starts the writer that appends to the log of `raft`.
-pub(super) fn log_writer(duties: &Duties, raft: Raft) -> LogWriter {
-    GroupCommit::new(duties, "log-writer", move |commands| {
-        let raft = raft.clone();
-        async move { write_entry(&raft, EncodedCommands(commands)).await }
-    })
-}
-
-async fn write_entry(raft: &Raft, commands: EncodedCommands) -> Vec<Result<Committed, WriteError>> {
-    let count = commands.0.len();
-    match raft.client_write(commands).await {
-        Ok(written) => {
-            let position = position(&written.log_id);
-            written.data.0.into_iter().map(|answer| Ok((position, answer).into())).collect()
-        }
-        Err(error) => {
-            let error = match error {
-                RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => {
-                    WriteError::NotLeader(to.leader_id)
-                }
-                RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => WriteError::Discarded,
-                other => WriteError::Failed(other.to_string()),
-            };
-            vec![Err(error); count]
-        }
+/// The outcome of a write that has `waited` so long.
+fn outcome_of(
+    written: Option<Result<Committed, WriteError>>,
+    waited: Duration,
+) -> Result<Committed, NodeError> {
+    match written {
+        Some(Ok(committed)) => Ok(committed),
+        Some(Err(WriteError::Discarded)) => Err(NodeError::Unconfirmed(waited)),
+        Some(Err(WriteError::Failed(why) | WriteError::Undecidable(why))) => Err(NodeError::Fatal(why)),
+        Some(Err(WriteError::NotLeader(leader))) => Err(NodeError::NotLeader(leader)),
+        None => Err(NodeError::Fatal("its replication service did not answer a write".to_owned())),
     }
 }
 

@@ -1,7 +1,6 @@
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::state::growth::Grown;
-use strongroom_domain::{latest, testing};
 use strongroom_values::ids::{Identity, KeyId, RequestId};
 use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
@@ -41,27 +40,6 @@ async fn a_refusal_by_the_leader_is_not_reported_as_a_missing_quorum() {
     assert!(matches!(&answer, Err(NodeError::Declined(why)) if why.contains("overloaded")), "{answer:?}");
     drop(held);
     second.node.propose(&desk).await.unwrap();
-    for running in [first, second, third] {
-        running.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_has_not_seen_level_13_sends_an_escrow_again_with_its_credential() {
-    let fixture = Fixture::new(3);
-    let [first, second, third] = fixture.three().await;
-    let node = &second.node;
-    until("the level rises", || node.feature_level().unwrap() == FeatureLevel::SUPPORTED).await;
-
-    let action = Action::Escrow(testing::escrow(1));
-    let mut escrow = Command { action: action.into(), ..reveal(node, "spiffe://test/agent/PC-0001") };
-    let patience = Duration::from_secs(60);
-    let committed = node.commit_in_form(&escrow, FeatureLevel::VERSION_0_2, patience).await.unwrap();
-    assert!(matches!(committed.reply, Reply::Escrowed(_)), "{committed:?}");
-
-    escrow.source.credential = latest::Credential::Unstated;
-    let committed = node.commit_in_form(&escrow, FeatureLevel::VERSION_0_2, patience).await.unwrap();
-    assert_eq!(committed.denial, Some(Denial::NoCredential));
     for running in [first, second, third] {
         running.stop().await;
     }

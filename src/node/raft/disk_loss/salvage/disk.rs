@@ -1,6 +1,7 @@
-//! The keys and changes in [what is left](strongroom_store::remains) of a disk, or in backups. `strongroom salvage` and an old
+//! The keys and changes in [what is left](crate::disk::remains) of a disk, or in backups. `strongroom salvage` and an old
 //! node that hands over both read through this, so the node leaves nothing behind that the command would find.
 
+use crate::disk::remains::Remains;
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::command::SalvagedKey;
@@ -11,7 +12,6 @@ use strongroom_domain::salvage::{Change, ChangeReader, LostChange, need_of_logge
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::tls::fingerprint;
-use strongroom_store::remains::Remains;
 
 use super::keyrings::{Keyrings, OpenKeyring};
 use super::loose_keys::LooseKeys;

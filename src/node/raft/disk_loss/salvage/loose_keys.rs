@@ -6,6 +6,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::disk::remains::Remains;
 use strongroom_domain::access::records::key_past::KeyPast;
 use strongroom_domain::apply::unapplied::disputed;
 use strongroom_domain::apply::{missing, salvaged};
@@ -14,7 +15,6 @@ use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::keys::{KeyRecord, MachineKey};
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{State, StateError, StateExt as _};
-use strongroom_store::remains::Remains;
 use strongroom_values::ids::KeyId;
 use strongroom_values::sealed::{Fingerprint, package_bytes};
 
@@ -24,7 +24,7 @@ use super::keyrings::Keyrings;
 /// Where a key was found. A later source knows more than an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum FoundIn {
-    /// A command, which may have been refused.
+    /// A log entry, which may never have been committed.
     Log,
     /// A stored row, which may be outdated.
     Row,

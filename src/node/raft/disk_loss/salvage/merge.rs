@@ -16,7 +16,7 @@ use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, Change, LostChange};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::wording;
-use strongroom_store::view::Transaction;
+use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{Identity, KeyId, LogPosition};
 use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
 use strongroom_values::sealed::{package_bytes, sealed_bytes};

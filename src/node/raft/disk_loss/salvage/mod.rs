@@ -1,7 +1,7 @@
 //! Returns to the cluster what the cluster has lost and this node still has.
 //!
 //! A node sets two things aside: a [replaced state](strongroom_store::replaced), and the keys and changes of entries that
-//! Raft has [cut off](strongroom_store::cut_off). A healthy node offers each to the cluster after a quorum read, and then
+//! Raft has [cut off](crate::disk::cut_off). A healthy node offers each to the cluster after a quorum read, and then
 //! removes it. After a crash this starts from the beginning. If something cannot be opened or is refused, the files stay, and
 //! the node tries again later.
 //!
@@ -23,11 +23,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::disk::cut_off::CutOff;
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{ChangeReader, need_of_logged, needs_of};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_store::cut_off::CutOff;
 use strongroom_store::replaced::Replaced;
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::disk::journal::OWN_ENTRIES_MAX;
 use strongroom_domain::audit::journal::many::JOURNALLED_MAX;
-use strongroom_store::journal::OWN_ENTRIES_MAX;
 use strongroom_values::ids::{Invalid, NodeId};
 use tokio::time::Instant;
 

@@ -32,6 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use crate::disk::journal::{Journal, JournalStats};
 use futures_util::future::join_all;
 use strongroom_domain::access::approvals::reveal::Approval;
 use strongroom_domain::apply::check_entry;
@@ -42,7 +43,6 @@ use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::peer::KeepJournalRequest;
 use strongroom_store::format;
-use strongroom_store::journal::{Journal, JournalStats};
 use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::{Invalid, NodeId, RequestId};
 use tokio::time::{Instant, timeout};

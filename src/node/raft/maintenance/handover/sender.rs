@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::disk::journal::Journal;
+use crate::disk::remains::Remains;
 use bytes::Bytes;
 use strongroom_domain::audit::journal::JournalEntry;
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::proto::peer::HandOverRequest;
-use strongroom_store::journal::Journal;
-use strongroom_store::remains::Remains;
 use strongroom_store::{StoreError, format};
 use strongroom_util::error::chain;
 use strongroom_values::ids::{ClusterId, LogPosition};

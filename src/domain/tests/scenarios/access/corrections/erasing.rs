@@ -1,9 +1,7 @@
 //! Purging a machine, and forgetting a person.
 
-use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::apply::{missing, salvaged};
 use strongroom_domain::state::Table;
-use strongroom_values::ids::LogPosition;
 
 use super::*;
 use crate::access::releases::LEVELS;
@@ -116,10 +114,10 @@ fn a_purge_leaves_nothing_of_a_machine_and_only_its_device_brings_a_key_back() {
 
 #[test]
 fn a_cut_off_key_of_a_purged_machine_is_kept_as_disputed_and_names_nobody() {
-    let (mut fleet, laptop, mut cut_off) = (Fleet::new(), named("PC-1"), Unapplied::default());
+    let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
     fleet.escrow(&laptop, 1, Some(ADA));
     let escrow = Action::Escrow(fleet.key("PC-1", "", 2, Some(ADA)));
-    cut_off.collect(LogPosition::default(), &fleet.command(&laptop, escrow));
+    let cut_off = fleet.cut_off(&laptop, escrow);
     fleet.retire_and_purge("PC-1");
     let found = cut_off.keys[0].judged(&fleet.replica.state).unwrap();
     fleet.run(&officer("olga"), Action::Salvage(Vec::from_iter(found)));
@@ -129,9 +127,9 @@ fn a_cut_off_key_of_a_purged_machine_is_kept_as_disputed_and_names_nobody() {
 
 #[test]
 fn a_cut_off_key_does_not_bring_back_a_person_who_was_just_forgotten() {
-    let (mut fleet, mut cut_off) = (Fleet::new(), Unapplied::default());
+    let mut fleet = Fleet::new();
     let escrow = Action::Escrow(fleet.key("PC-1", "", 1, Some(ADA)));
-    cut_off.collect(LogPosition::default(), &fleet.command(&named("PC-1"), escrow));
+    let cut_off = fleet.cut_off(&named("PC-1"), escrow);
     fleet.correct(Correction::Forget { name: user(ADA), machines: Vec::new() });
     let found = cut_off.keys[0].judged(&fleet.replica.state).unwrap();
     fleet.run(&officer("olga"), Action::Salvage(Vec::from_iter(found)));

@@ -8,7 +8,7 @@ use strongroom_domain::audit::journal::JournalEntry;
 use strongroom_values::ids::NodeId;
 
 use super::{FILE_MAX_BYTES, JOURNALLED_MAX, JournalError, MANY_MAX_BYTES, TOLD_ENTRIES_MAX};
-use crate::format;
+use strongroom_store::format;
 
 /// The file of other nodes' entries. `tellers` has the sender of each entry.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -14,10 +14,10 @@ use serde::de::DeserializeOwned;
 use strongroom_domain::reports::kept::KeptCensus;
 use strongroom_values::ids::ClusterId;
 
-use super::directory::free_bytes;
-use super::snapshot::write::HashedFile;
-use super::spool::SpoolLimits;
-use super::{StoreError, format};
+use strongroom_store::directory::free_bytes;
+use strongroom_store::snapshot::write::HashedFile;
+use strongroom_store::spool::SpoolLimits;
+use strongroom_store::{StoreError, format};
 
 /// The file of a data directory.
 #[derive(Debug, Clone)]

@@ -4,7 +4,7 @@
 //! ```text
 //! <data>/journal/own    entries of this node, chained, in order
 //! <data>/journal/told   entries that other nodes sent to this one
-//! <data>/journal/spare-1, spare-2   disk space for `own` on a full disk (see `reserve`)
+//! <data>/journal/spare-1, spare-2   disk space for `own` on a full disk (see the store's `reserve`)
 //! ```
 //!
 //! Both are small files that are replaced as a whole, in one step: written under another name, fsynced,
@@ -36,16 +36,16 @@ use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::journal::degraded::PendingEntries;
 use strongroom_domain::audit::journal::many::JOURNALLED_MAX;
 use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
-use strongroom_domain::mutation::Mutation;
 use strongroom_trail::ChainHead;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::{JournalPlace, NodeId, Timestamp};
+use strongroom_values::mutation::Mutation;
 use uuid::Uuid;
 
 use self::peers::PeerEntries;
-use super::files::{create_dir, read_if_present, remove_durably, write_durably};
-use super::reserve::Spares;
-use super::{StoreError, format};
+use strongroom_store::files::{create_dir, read_if_present, remove_durably, write_durably};
+use strongroom_store::reserve::Spares;
+use strongroom_store::{StoreError, format};
 
 /// Most entries of this node that wait for the audit trail.
 pub const OWN_ENTRIES_MAX: usize = 4_096;

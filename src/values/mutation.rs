@@ -1,13 +1,13 @@
 //! Rules that can be broken on purpose, to prove that the tests notice. Each [`Mutation`] has a switch, a call of
 //! [`Mutation::is_active`], at the place that enforces the rule. The switches of the store and the node are in
-//! their source. Those of this crate are in `tests/mutations.patch`, so that its rules are easier to read.
+//! their source. Those of the domain are in `tests/mutations.patch`, so that its rules are easier to read.
 //!
 //! Mutations exist only in builds with the Cargo feature `mutations`, which no optimised build can have.
 //! There the environment variable [`VARIABLE`] selects one for a process and its children. In any other build
 //! the compiler removes them, and nothing reads the variable.
 //!
 //! `.ci/mutations` applies the patch to a copy of the source, and runs the tests that should catch each
-//! mutation; the table in `tests/proofs.md` lists them. Without the patch, selecting a mutation of this crate
+//! mutation; the table in `tests/proofs.md` lists them. Without the patch, selecting a mutation of the domain
 //! has no effect.
 
 #[cfg(feature = "mutations")]

@@ -1,7 +1,5 @@
 //! The encoding of everything on disk and between nodes: a version byte, then bincode (standard configuration: little endian,
 //! variable length integers). The only file that names bincode, so that another encoding can take its place under the next version.
-//!
-//! Values gain fields and variants within version 1: see [`growth`](super::growth).
 
 use bincode::config;
 use bincode::error::DecodeError;

@@ -168,7 +168,8 @@ fn audit_events_keep_decoding() {
 #[test]
 fn a_file_of_cut_off_keys_keeps_decoding() {
     let mut file = Unapplied { keyrings: vec![keyring()], keys: Vec::new() };
-    file.collect(position(), &typed(Action::Escrow(escrow())));
-    file.collect(position(), &typed(Action::Salvage(vec![salvaged_key()])));
+    let record =
+        old_record(&[&typed(Action::Escrow(escrow())), &typed(Action::Salvage(vec![salvaged_key()]))]);
+    OldEntry::of(position(), &record).unwrap().collect(&mut file);
     check("cut-off keys", &file);
 }

@@ -1,9 +1,5 @@
-//! Golden vectors: what was once written must keep decoding, and what must be refused stays refused for its
+//! Golden vectors: what a release has written must keep decoding, and what must be refused stays refused for its
 //! reason.
-//!
-//! That holds from the first tagged release on. Until then a layout may still change, and its line with it.
-//! Raise [`DIRECTORY_FORMAT`](crate::directory::DIRECTORY_FORMAT) with such a change, so that the data
-//! of earlier builds is refused and not misread.
 
 mod access;
 mod compliance;
@@ -60,26 +56,28 @@ use strongroom_values::secrets::SecretKind;
 use strongroom_values::tally::Slots;
 use uuid::Uuid;
 
-use super::*;
-use crate::applied::Applied;
-use crate::digest::{Digest, DigestValue};
+use strongroom_store::applied::Applied;
+use strongroom_store::digest::{Digest, DigestValue};
+use strongroom_store::format::{FormatError, Payload, VERSION, decode, encode};
+
+use crate::OldEntry;
 
 /// `name: hex`, one a line.
 const GOLDEN: [&str; 11] = [
-    include_str!("../../testdata/golden.txt"),
-    include_str!("../../testdata/golden-invitations.txt"),
-    include_str!("../../testdata/golden-access.txt"),
-    include_str!("../../testdata/golden-compliance.txt"),
-    include_str!("../../testdata/golden-corrections.txt"),
-    include_str!("../../testdata/golden-lineage.txt"),
-    include_str!("../../testdata/golden-notify.txt"),
-    include_str!("../../testdata/golden-recipients.txt"),
-    include_str!("../../testdata/golden-retention.txt"),
-    include_str!("../../testdata/golden-revocation.txt"),
-    include_str!("../../testdata/golden-growth.txt"),
+    include_str!("../testdata/golden.txt"),
+    include_str!("../testdata/golden-invitations.txt"),
+    include_str!("../testdata/golden-access.txt"),
+    include_str!("../testdata/golden-compliance.txt"),
+    include_str!("../testdata/golden-corrections.txt"),
+    include_str!("../testdata/golden-lineage.txt"),
+    include_str!("../testdata/golden-notify.txt"),
+    include_str!("../testdata/golden-recipients.txt"),
+    include_str!("../testdata/golden-retention.txt"),
+    include_str!("../testdata/golden-revocation.txt"),
+    include_str!("../testdata/golden-growth.txt"),
 ];
 /// `expected failure: hex`, one a line; each is refused as a command.
-const REFUSED: &str = include_str!("../../testdata/refused.txt");
+const REFUSED: &str = include_str!("../testdata/refused.txt");
 
 fn lines(text: &'static str) -> impl Iterator<Item = (&'static str, Vec<u8>)> {
     text.lines().filter(|line| !line.starts_with('#')).map(|line| {
@@ -111,6 +109,13 @@ fn sealed() -> Sealed {
 
 fn command(action: Action) -> StoredCommand<'static> {
     logged(Box::leak(Box::new(typed(action))))
+}
+
+/// A log record with these commands, as releases up to 0.4.0 wrote it.
+fn old_record(commands: &[&Command]) -> Vec<u8> {
+    let encoded = commands.iter().map(|command| encode(&logged(command)));
+    let framed = encoded.flat_map(|bytes| [(bytes.len() as u32).to_le_bytes().to_vec(), bytes].concat());
+    [1, 1].into_iter().chain(framed).collect()
 }
 
 fn typed(action: Action) -> Command {
@@ -811,23 +816,23 @@ fn the_header_of_a_snapshot_and_the_state_of_the_database_keep_decoding() {
 #[test]
 fn log_records_keep_decoding_without_touching_what_they_carry() {
     let body = [0xaa, 0xbb];
-    let payloads = [
-        ("blank", Payload::Blank),
-        ("commands", Payload::Commands(vec![&body, &[], &[0xcc]])),
-        ("membership", Payload::Membership(&body)),
-    ];
-    for (name, payload) in payloads {
+    let decode = |record: &[u8]| Payload::decode(&record.to_vec().into());
+    for (name, payload) in
+        [("blank", Payload::Blank), ("membership", Payload::Membership(body.to_vec().into()))]
+    {
         let bytes = stored(&format!("log {name}")).unwrap();
-        assert_eq!(Payload::decode(&bytes).unwrap(), payload);
+        assert_eq!(decode(&bytes).unwrap(), payload);
         assert_eq!(payload.encode(), bytes);
     }
-    assert!(matches!(Payload::decode(&[VERSION + 1, 0]), Err(FormatError::Newer { found: 2 })));
-    assert!(matches!(Payload::decode(&[VERSION]), Err(FormatError::Truncated)));
-    assert!(matches!(Payload::decode(&[VERSION, PAYLOAD_BLANK, 7]), Err(FormatError::Trailing(1))));
-    assert!(matches!(Payload::decode(&[VERSION, 9]), Err(FormatError::Malformed(_))));
+    assert!(matches!(decode(&[VERSION + 1, 0]), Err(FormatError::Newer { found: 2 })));
+    assert!(matches!(decode(&[VERSION]), Err(FormatError::Truncated)));
+    assert!(matches!(decode(&[VERSION, 0, 7]), Err(FormatError::Trailing(1))));
+    assert!(matches!(decode(&[VERSION, 9]), Err(FormatError::Malformed(_))));
     let whole = stored("log commands").unwrap();
+    let commands = |length| OldEntry::of(position(), &whole[..length]).unwrap().encoded_commands();
+    assert_eq!(commands(whole.len()).unwrap(), [&body[..], &[], &[0xcc]]);
     for length in [2, 4, 7, 10, whole.len() - 1] {
-        assert!(matches!(Payload::decode(&whole[..length]), Err(FormatError::Truncated)), "{length} bytes");
+        assert!(matches!(commands(length), Err(FormatError::Truncated)), "{length} bytes");
     }
 }
 

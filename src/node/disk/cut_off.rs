@@ -5,29 +5,26 @@
 //! the log is cut. The `raft` module returns those that the cluster lacks, and removes the file (see
 //! `raft::disk_loss::salvage` in the node).
 //!
-//! The same holds for a revocation. The entries are applied on trial to find such [changes](strongroom_domain::salvage), so a
-//! refused command gives none.
+//! The same holds for a revocation. The rows of the entries are laid over the state to find such [changes](strongroom_domain::salvage).
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use bytes::Bytes;
 use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
-use strongroom_domain::command::Command;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{LostChange, of_unapplied};
-use strongroom_domain::state::StateError;
+use strongroom_domain::state::{Row, StateError, decode_row};
+use strongroom_store::directory::DataDir;
+use strongroom_store::files::{create_dir, entries, remove_durably, unless_gone, write_durably};
+use strongroom_store::log::Log;
+use strongroom_store::state_store::StateStore;
+use strongroom_store::transaction::Transaction;
+use strongroom_store::{StoreError, format};
 use strongroom_values::ids::LogPosition;
 use strongroom_values::sealed::sealed_bytes;
 
-use super::StoreError;
-use super::directory::DataDir;
-use super::files::{create_dir, entries, remove_durably, unless_gone, write_durably};
-use super::format::{self, Payload};
-use super::log::Log;
-use super::state_store::StateStore;
-use super::view::Transaction;
+use super::entries::{collect, include};
 
 /// Most files of keys, and most of changes. Beyond it the oldest are removed.
 pub const FILES_MAX: usize = 512;
@@ -88,12 +85,9 @@ impl CutOff {
             let Some((last, _)) = records.last() else { return Ok(()) };
             next = last.index + 1;
             for (position, record) in &records {
-                for command in commands_in(record) {
-                    if position.index < from {
-                        found.collect_keyring(&command)
-                    } else {
-                        found.collect(*position, &command)
-                    }
+                collect(&mut found, *position, record);
+                if position.index < from {
+                    found.keys.clear();
                 }
             }
             self.write(&found)?;
@@ -194,28 +188,20 @@ fn changes_from(
     from: u64,
 ) -> Result<Option<(LogPosition, Vec<LostChange>)>, StateError> {
     let view = state_store.view()?;
-    let mut next = view.position().map_or(0, |applied| applied.index + 1);
+    let next = view.position().map_or(0, |applied| applied.index + 1);
     let (mut trial, mut first) = (Transaction::over(view), None);
-    while let records = log.read_blocking(next, u64::MAX, READ_BYTES).map_err(StoreError::Log)?
-        && let Some((last, _)) = records.last()
-    {
-        next = last.index + 1;
-        for (position, record) in &records {
-            if position.index >= from && first.is_none() {
-                first = Some((*position, lookup::heads(&trial)?));
-            }
-            for command in commands_in(record) {
-                command.apply(&mut trial, *position)?;
-            }
+    for entry in log.entries(next, u64::MAX, READ_BYTES) {
+        let (position, record) = entry.map_err(StoreError::Log)?;
+        if position.index >= from && first.is_none() {
+            first = Some((position, lookup::heads(&trial)?));
         }
+        include(&mut trial, position, &record)?;
     }
     let Some((position, heads)) = first else { return Ok(None) };
     let before = (heads.audit.sequence, heads.last_stamp);
-    Ok(Some((position, of_unapplied(&trial, before, &trial.written()?, trial.written()?)?)))
+    Ok(Some((position, of_unapplied(&trial, before, &written(&trial)?, written(&trial)?)?)))
 }
 
-/// Those commands of a log record that this release can decode.
-pub(super) fn commands_in(record: &Bytes) -> Vec<Command> {
-    let Ok(Payload::Commands(commands)) = Payload::decode(record) else { return Vec::new() };
-    commands.into_iter().filter_map(|command| format::decode_command(command).ok()).collect()
+fn written<R: Row>(trial: &Transaction) -> Result<Vec<R>, StateError> {
+    trial.written(R::TABLE as u8).map(decode_row).collect()
 }

@@ -23,11 +23,10 @@ use strongroom_domain::state::growth::{AddedRow as _, Hosted};
 use strongroom_domain::state::{StateError, Table};
 use strongroom_values::ids::Timestamp;
 
-use super::file::SpoolRecord;
-use super::sort::{Sorted, Sorter};
-use super::{Spool, SpoolFile, SpoolReader, SpoolWriter};
-use crate::export::RowSink;
-use crate::{StoreError, format};
+use strongroom_store::export::RowSink;
+use strongroom_store::spool::sort::{Sorted, Sorter};
+use strongroom_store::spool::{Spool, SpoolFile, SpoolReader, SpoolRecord, SpoolWriter};
+use strongroom_store::{StoreError, format};
 
 /// The tables for a [`MachineSink`] that reports on a time in the past.
 pub const TABLES_WITH_CHANGES: &[Table] = &[
@@ -67,7 +66,11 @@ pub struct MachineSink {
 }
 
 impl RowSink for MachineSink {
-    fn take(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    fn take(&mut self, number: u8, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        let unexpected =
+            || unreadable(format!("internal error: the report read the unexpected table {number}"));
+        let table =
+            *TABLES_WITH_CHANGES.iter().find(|table| **table as u8 == number).ok_or_else(unexpected)?;
         match table {
             Table::CompliancePolicy => self.policy = Some(decoded(table, value)?),
             Table::Policy => self.reveals = Some(decoded(table, value)?),
@@ -78,7 +81,7 @@ impl RowSink for MachineSink {
             Table::Compliance => self.compliance.write(key, value)?,
             Table::Exemption => self.exemptions.write(key, value)?,
             Table::Review => {
-                AgentRecord::key_in(table as u8, key).map(|key| self.agents.write(key, value)).transpose()?;
+                AgentRecord::key_in(number, key).map(|key| self.agents.write(key, value)).transpose()?;
             }
             Table::ComplianceChange => self.changes.take(key, value)?,
             Table::Key => {
@@ -86,11 +89,7 @@ impl RowSink for MachineSink {
                 self.keys.write(key, &format::encode(&without_secrets(record)))?;
             }
             Table::KeyHistory => self.histories.write(key, value)?,
-            other => {
-                return Err(unreadable(format!(
-                    "internal error: the report read the unexpected table {other:?}"
-                )));
-            }
+            _ => return Err(unexpected()),
         }
         Ok(())
     }

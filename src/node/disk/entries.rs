@@ -1,0 +1,56 @@
+//! Reads log entries that were not applied. They may be damaged, or from the disk of an earlier release.
+
+use bytes::Bytes;
+use strongroom_domain::apply::unapplied::{EntryRows, Unapplied};
+use strongroom_domain::state::{Row, Table};
+use strongroom_store::StoreError;
+use strongroom_store::format::{self, Payload};
+use strongroom_store::remains::search_entry;
+use strongroom_store::transaction::Transaction;
+use strongroom_upgrade::OldEntry;
+use strongroom_values::ids::LogPosition;
+
+/// Makes the changes of an entry in `state`.
+pub(super) fn include(
+    state: &mut Transaction,
+    position: LogPosition,
+    record: &Bytes,
+) -> Result<(), StoreError> {
+    if let Some(old) = OldEntry::of(position, record) {
+        return old.execute(state);
+    }
+    if let Payload::Decision(decision) = Payload::of_entry(position, record)? {
+        state.include(&decision);
+    }
+    Ok(())
+}
+
+/// Adds the keys and the keyring of an entry to `found`, as far as they are readable.
+pub(super) fn collect(found: &mut Unapplied, position: LogPosition, record: &Bytes) {
+    if let Some(old) = OldEntry::of(position, record) {
+        return old.collect(found);
+    }
+    let mut rows = EntryRows::default();
+    let mut take = |key: &[u8], value: &[u8]| {
+        let taken = decoded(key, value).map(|key| rows.keys.push(key));
+        let taken = taken.or_else(|| decoded(key, value).map(|sources| rows.sources.push(sources)));
+        let taken = taken.or_else(|| decoded(key, value).map(|access| rows.access.push(access)));
+        taken.or_else(|| decoded(key, value).map(|keyring| rows.keyring = Some(keyring))).is_some()
+    };
+    match Payload::decode(record) {
+        Ok(Payload::Decision(decision)) => {
+            for (key, value) in decision.rows() {
+                take(key, value.unwrap_or_default());
+            }
+        }
+        Ok(Payload::Blank | Payload::Membership(_)) => {}
+        Err(_) => search_entry(record, &mut take),
+    }
+    found.collect(rows);
+}
+
+/// The row, if it is one of this table. The key of a recovery key's row may be damaged: its sealing vouches for its id.
+pub(super) fn decoded<R: Row>(key: &[u8], value: &[u8]) -> Option<R> {
+    let (_, key) = key.split_first().filter(|(table, _)| **table == R::TABLE as u8)?;
+    format::decode::<R>(value).ok().filter(|row| R::TABLE == Table::Key || row.key() == key)
+}

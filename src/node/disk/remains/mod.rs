@@ -1,0 +1,245 @@
+//! Reads whatever is left on the disk of a node, and changes nothing on it. The disk may be failing, or read-only.
+//!
+//! Databases, snapshots and the log are read each by itself. The log is then applied, in memory, to the newest whole
+//! state. That includes entries that are not known to be committed: they may have been acknowledged. Entries before
+//! that state are never looked at, so they bring back nothing that was refused, moved or purged.
+//!
+//! Behind a gap in the log, entries are applied all the same, so that their purges and corrections count. But their rows
+//! may refer to rows that are missing, so their keys are uncertain.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `fragments` | single rows of databases and snapshots that are not whole |
+//! | `restore` | a snapshot or a repaired directory, for a restore |
+
+mod fragments;
+mod restore;
+
+use std::path::Path;
+
+use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::salvage::LostChange;
+use strongroom_store::StoreError;
+use strongroom_store::directory::DataDir;
+use strongroom_store::format::Payload;
+use strongroom_store::log::scan::{ScannedEntry, ScannedLog};
+use strongroom_store::remains::States;
+use strongroom_store::snapshot::SnapshotFile;
+use strongroom_store::transaction::Transaction;
+use strongroom_store::view::View;
+use strongroom_values::ids::LogPosition;
+
+pub use self::fragments::Fragments;
+use super::cut_off::CutOff;
+use super::entries::{collect, include};
+use super::journal::Journal;
+
+/// Everything that is readable on a disk.
+pub struct Remains {
+    /// The newest whole state, with every readable entry behind it.
+    pub state: Transaction,
+    /// The entry up to which `state` is exactly what the cluster had.
+    pub position: Option<LogPosition>,
+    /// The last membership up to there; only the `raft` module decodes it.
+    pub membership: Option<Vec<u8>>,
+    /// The log had entries behind `position`, or may have had.
+    pub lacks_entries: bool,
+    /// The keys of entries that were cut off, or are behind `position`.
+    pub unapplied: Unapplied,
+    /// The same of entries that are damaged. Those that open are intact.
+    pub damaged: Unapplied,
+    /// The changes that no state has: those of entries that were cut off, and the journal.
+    pub changes: Vec<LostChange>,
+    /// Rows of files that are not whole.
+    pub fragments: Fragments,
+    /// What could not be read, and why.
+    pub unread: Vec<String>,
+    /// Some of that may hold keys that no other file has.
+    pub may_hide_keys: bool,
+    log: ScannedLog,
+    states: States,
+    /// `None` for a running node, and for backups.
+    directory: Option<DataDir>,
+}
+
+const NO_DIRECTORY: &str = "only the remains of a stopped node are asked for their directory";
+
+impl Remains {
+    /// Reads the data directory of a stopped node, or a copy of one. It takes about as much space in the
+    /// folder for temporary files as the databases take. Blocks.
+    ///
+    /// # Errors
+    /// As [`DataDir::open_to_read`]; [`StoreError::Io`] if this user may not read the log, or cannot make temporary
+    /// files. Damage is no error.
+    pub fn read(path: &Path) -> Result<Self, StoreError> {
+        let directory = DataDir::open_to_read(path)?;
+        let remains = Self::in_directory(&directory, None)?;
+        Ok(Self { directory: Some(directory), ..remains })
+    }
+
+    /// As [`Remains::read`], for the node that has `directory` open, and has the state `view`.
+    ///
+    /// # Errors
+    /// As [`Remains::read`].
+    pub fn of_running(directory: &DataDir, view: View) -> Result<Self, StoreError> {
+        Self::in_directory(directory, Some(view))
+    }
+
+    /// The snapshots of some backups. The first counts as the newest state. `unread` are backups that did not open. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Snapshot`] if the first is damaged; [`StoreError::Io`].
+    pub fn of_snapshots(files: &[SnapshotFile], mut unread: Vec<String>) -> Result<Self, StoreError> {
+        // A restore keeps both.
+        fn birth(view: &View) -> Option<impl PartialEq + use<>> {
+            lookup::cluster(view).ok().flatten().map(|own| (own.name, own.created_at))
+        }
+        let states = States::of_snapshots(files, |one, other| birth(one) == birth(other), &mut unread)?;
+        Ok(Self::new(ScannedLog::default(), states, unread))
+    }
+
+    fn new(log: ScannedLog, states: States, unread: Vec<String>) -> Self {
+        let applied = &states.newest.applied;
+        Self {
+            state: Transaction::over(states.newest.view.clone()),
+            position: applied.position,
+            membership: applied.membership.clone().map(|(_, bytes)| bytes),
+            lacks_entries: false,
+            unapplied: Unapplied::default(),
+            damaged: Unapplied::default(),
+            changes: Vec::new(),
+            fragments: Fragments::default(),
+            unread,
+            may_hide_keys: states.has_lost_keys,
+            log,
+            states,
+            directory: None,
+        }
+    }
+
+    fn in_directory(directory: &DataDir, running: Option<View>) -> Result<Self, StoreError> {
+        let log = ScannedLog::read(&directory.log())?;
+        let identity = directory.identity_fault().unwrap_or_else(|error| Some(error.to_string()));
+        let mut unread: Vec<String> = identity.into_iter().chain(log.faults.iter().cloned()).collect();
+        let states = States::read(directory, running, &mut unread)?;
+        let mut remains = Self::new(log, states, unread);
+        remains.apply_log();
+        remains.read_cut_off(directory);
+        remains.read_journal(directory);
+        // A log that ends before the state has lost its end, so it does not tell how far the node was.
+        let is_short = remains.log.last.is_none() || remains.log.last < remains.position;
+        if remains.lacks_entries {
+            let next = remains.position.map_or(0, |position| position.index + 1);
+            remains.unread.push(format!("log entries from number {next} onwards are or may be missing"));
+            remains.unapplied.dispute();
+        } else if remains.log.last.is_none() && remains.position.is_some() {
+            remains.unread.push(format!(
+                "the log in {} is empty, so the most recent changes may be missing",
+                directory.log().display()
+            ));
+        }
+        remains.may_hide_keys |= remains.lacks_entries || (is_short && remains.states.has_damage);
+        let Self { states, fragments, unread, lacks_entries, .. } = &mut remains;
+        states.search(!*lacks_entries && !is_short, unread, &mut |key, value| fragments.add(key, value));
+        Ok(remains)
+    }
+
+    /// Whole states beside the newest one. They may have keys that the cluster lost.
+    pub fn other_states(&self) -> impl Iterator<Item = &View> {
+        self.states.others.iter().map(|state| &state.view)
+    }
+
+    /// The directory, open for reading.
+    ///
+    /// # Panics
+    /// Unless these are from [`Remains::read`].
+    pub fn directory(&self) -> &DataDir {
+        self.directory.as_ref().expect(NO_DIRECTORY)
+    }
+
+    /// The index up to which `state` is known to be committed.
+    pub fn committed(&self) -> u64 {
+        let index = |position: Option<LogPosition>| position.map_or(0, |position| position.index);
+        index(self.log.committed).min(index(self.position)).max(self.states.newest.applied.index())
+    }
+
+    fn apply_log(&mut self) {
+        let entries = std::mem::take(&mut self.log.entries);
+        let start = self.position;
+        let is_applied = |position: &LogPosition| start.is_some_and(|start| position.index <= start.index);
+        let behind = entries.partition_point(|entry| is_applied(&entry.position));
+        // After a snapshot of another history was installed, the log is cut last.
+        let is_stale = |entry: &ScannedEntry| {
+            start.is_some_and(|start| match entry.position.index.cmp(&start.index) {
+                std::cmp::Ordering::Less => false,
+                std::cmp::Ordering::Equal => entry.position != start,
+                std::cmp::Ordering::Greater => entry.position.term < start.term,
+            })
+        };
+        if entries.iter().any(is_stale) {
+            let committed = self.log.committed.map(|committed| committed.index);
+            let open = entries.iter().filter(|entry| Some(entry.position.index) > committed);
+            self.log.cut_off.extend(open.map(|entry| (entry.position, entry.record.clone())));
+            self.lacks_entries = self.log.is_damaged();
+            return;
+        }
+        for entry in &entries[behind..] {
+            let is_next = entry.position.index == self.position.map_or(0, |last| last.index + 1);
+            self.lacks_entries |= !is_next || (entry.follows_loss && self.position != start);
+            if let Err(why) = include(&mut self.state, entry.position, &entry.record)
+                && !std::mem::replace(&mut self.lacks_entries, true)
+            {
+                self.unread.push(format!("log entry {} cannot be applied: {why}", entry.position.index));
+            }
+            if self.lacks_entries {
+                collect(&mut self.unapplied, entry.position, &entry.record);
+                continue;
+            }
+            self.position = Some(entry.position);
+            if let Ok(Payload::Membership(bytes)) = Payload::decode(&entry.record) {
+                self.membership = Some(bytes.to_vec());
+            }
+        }
+        let index = |position: Option<LogPosition>| position.map(|position| position.index);
+        self.lacks_entries |= self.log.has_lost_end || index(self.log.last) > index(self.position);
+        for (position, record) in self.log.damaged.iter().filter(|(position, _)| !is_applied(position)) {
+            collect(&mut self.damaged, *position, record);
+        }
+        self.damaged.dispute();
+        self.log.entries = entries;
+    }
+
+    /// Reads the entries of the journal that the state has not recorded.
+    fn read_journal(&mut self, directory: &DataDir) {
+        let (mut entries, faults) =
+            Journal::read(&directory.journal()).unwrap_or_else(|error| (Vec::new(), vec![error.to_string()]));
+        entries.retain(|entry| !matches!(lookup::reconciled(&self.state, entry), Ok(Some(_))));
+        self.changes.extend(entries.into_iter().map(LostChange::of_journal));
+        self.unread.extend(faults);
+    }
+
+    /// Reads the keys that were cut off: those that the node has kept, and those that are still in the files of its log.
+    fn read_cut_off(&mut self, directory: &DataDir) {
+        for (position, record) in &self.log.cut_off {
+            collect(&mut self.unapplied, *position, record);
+        }
+        let files = match CutOff::of(directory).files() {
+            Ok(files) => files.iter().map(|file| CutOff::read_any(file)).collect(),
+            Err(error) => vec![Err(error)],
+        };
+        for file in files {
+            match file {
+                Ok((Unapplied { keyrings, keys }, changes)) => {
+                    self.changes.extend(changes);
+                    self.unapplied.keyrings.extend(keyrings);
+                    self.unapplied.keys.extend(keys);
+                }
+                Err(error) => {
+                    self.unread.push(error.to_string());
+                    self.may_hide_keys = true;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Restores from the remains of a disk: on another disk through a snapshot, or in place after a repair.
+
+use std::path::Path;
+
+use strongroom_domain::reports::lookup;
+use strongroom_store::StoreError;
+use strongroom_store::remains::Repair;
+use strongroom_store::snapshot::SnapshotFile;
+use strongroom_store::transaction::Transaction;
+use uuid::Uuid;
+
+use super::{NO_DIRECTORY, Remains};
+use crate::disk::cut_off::CutOff;
+use crate::disk::entries::include;
+
+impl Remains {
+    /// Writes the state at [`Remains::position`] to a snapshot in `folder`; `None` if no state is left. Blocks.
+    pub fn snapshot(&self, folder: &Path) -> Result<Option<SnapshotFile>, StoreError> {
+        let Some(position) = self.position else { return Ok(None) };
+        let newest = &self.states.newest;
+        // `self.state` also has the entries behind a gap.
+        let mut exact = Transaction::over(newest.view.clone());
+        let wanted = newest.applied.position.map_or(0, |start| start.index + 1)..=position.index;
+        for entry in self.log.entries.iter().filter(|entry| wanted.contains(&entry.position.index)) {
+            include(&mut exact, entry.position, &entry.record)?;
+        }
+        newest.snapshot(exact, position, folder).map(Some)
+    }
+
+    /// [Repairs](Repair) the directory, whose identity is `storage`. Entries behind [`Remains::position`] are given up,
+    /// apart from their keys. Blocks, in a process that does nothing else.
+    pub async fn repair(self, storage: Uuid) -> Result<(), StoreError> {
+        let Self { state, position, lacks_entries, mut unapplied, log, states, directory, .. } = self;
+        let repair = Repair::begin(directory.expect(NO_DIRECTORY), storage)?;
+        if log.is_damaged() && lacks_entries {
+            // Each file of cut-off keys gets all keyrings, so none should be there twice.
+            let keyrings = &mut unapplied.keyrings;
+            keyrings.extend(lookup::keyring(&state)?);
+            keyrings.sort_by(|one, other| {
+                (one.generation, &one.age_file).cmp(&(other.generation, &other.age_file))
+            });
+            keyrings.dedup();
+            CutOff::of(&repair.directory).write(&unapplied)?;
+        }
+        repair.finish(log, &states.newest, position).await
+    }
+}

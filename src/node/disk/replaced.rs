@@ -1,0 +1,54 @@
+//! Decides whether a state that is being [replaced](strongroom_store::replaced) must be kept. Keys are never deleted, and a
+//! right that has ended stays ended. So if the new state lacks either, the cluster has lost it, and
+//! `raft::disk_loss::salvage` gives it back from the old one.
+
+use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::audit::{AuditRecord, Heads};
+use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::salvage::is_ending;
+use strongroom_domain::state::Table;
+use strongroom_domain::state::rows::{ONLY_ROW, number_key};
+use strongroom_store::replaced::StoredRows;
+use strongroom_store::{StoreError, format};
+
+/// The node's [`HasMore`](strongroom_store::replaced::HasMore).
+pub fn has_more(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
+    Ok(has_more_keys(old, new, upto)? || has_more_changes(old, new, upto)?)
+}
+
+/// Whether `old` has a key of an entry up to `upto` that `new` lacks, or holds with another secret.
+fn has_more_keys(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
+    let secret = |value: &[u8]| format::decode::<KeyRecord>(value).map(|key| key.fingerprint);
+    let mut kept = new.table(Table::Key as u8).peekable();
+    for row in old.table(Table::Key as u8) {
+        let (id, key) = row?;
+        while kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other < id)).is_some() {}
+        match kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other == id)) {
+            Some(Ok((_, same))) if same == key || secret(&same).ok() == secret(&key).ok() => {}
+            _ if format::decode::<KeyRecord>(&key).is_ok_and(|key| key.position.index > upto) => {}
+            _ => return Ok(true),
+        }
+    }
+    Ok(false)
+}
+
+/// Whether `old` has audited an enrolment or the end of a right in an entry up to `upto`, and `new` has not.
+fn has_more_changes(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
+    let Some(heads) = old.get(Table::Heads as u8, ONLY_ROW)? else { return Ok(false) };
+    let last = format::decode::<Heads>(&heads).map_or(0, |heads| heads.audit.sequence);
+    for sequence in (1..=last).rev() {
+        let (table, key) = (Table::Audit as u8, number_key(sequence));
+        // Each record covers those before it.
+        let Some(record) = old
+            .get(table, &key)?
+            .filter(|record| new.get(table, &key).ok().flatten().as_ref() != Some(record))
+        else {
+            break;
+        };
+        let Ok(AuditRecord { position, event, .. }) = format::decode(&record) else { continue };
+        if position.index <= upto && (is_ending(&event) || event.kind() == EventKind::Enrolment) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

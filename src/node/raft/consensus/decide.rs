@@ -1,0 +1,58 @@
+//! Runs the rules for a batch of commands, and turns their changes into one log entry. Only the leader does this, once.
+
+use std::borrow::Borrow;
+
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::latest::Answer;
+use strongroom_domain::state::StateError;
+use strongroom_domain::state::cache::Cached;
+use strongroom_store::decision::{DECISION_MAX_BYTES, Decision};
+use strongroom_store::transaction::Transaction;
+use strongroom_store::view::View;
+use strongroom_values::ids::LogPosition;
+use strongroom_values::refusal::Refusal;
+
+/// An entry is closed by the command that brings its rows to this size. A small command may change large rows.
+const ENTRY_FULL_BYTES: usize = 1024 * 1024;
+
+/// Decides `commands` on the state of `view`, for the log entry at `position`. Blocks.
+///
+/// Returns the entry, and the answers to as many of the first commands as it covers: at least one. It ends before a
+/// command that fails or changes too much, so that such a command leaves no row and takes no other with it.
+///
+/// # Errors
+/// [`StateError`] if the first command cannot read a row.
+pub fn decide(
+    view: &View,
+    position: LogPosition,
+    commands: &[impl Borrow<Command>],
+) -> Result<(Decision, Vec<Answer>), StateError> {
+    let mut transaction = Transaction::over(view.clone());
+    // The commands share a cache, so that they decode the policy and the keyring only once.
+    let (mut state, mut answers) = (Cached::new(&mut transaction), Vec::new());
+    for command in commands {
+        let answer = command.borrow().apply(&mut state, position);
+        let bytes = state.inner().changed_bytes();
+        match answer {
+            Ok(answer) if bytes <= DECISION_MAX_BYTES => answers.push(answer),
+            _ if !answers.is_empty() => return decide(view, position, &commands[..answers.len()]),
+            Ok(_) => return Ok((Transaction::over(view.clone()).into_decision(), vec![too_large(bytes)])),
+            Err(error) => return Err(error),
+        }
+        if bytes >= ENTRY_FULL_BYTES {
+            break;
+        }
+    }
+    drop(state);
+    Ok((transaction.into_decision(), answers))
+}
+
+fn too_large(bytes: usize) -> Answer {
+    let why = format!(
+        "this request would change {} MiB of records, and the limit for one request is {} MiB. Send fewer \
+         keys or computers at once",
+        bytes.div_ceil(1 << 20),
+        DECISION_MAX_BYTES >> 20
+    );
+    Answer { reply: Reply::Refused(Refusal::Conflict(why)), denial: None }
+}

@@ -1,0 +1,145 @@
+//! Changes over a view. Nobody else sees them, until they are committed as a [`Decision`].
+
+use std::cell::RefCell;
+
+use bytes::{Bytes, BytesMut};
+use hashbrown::HashMap;
+use strongroom_rows::{StateError, Tables, TablesMut};
+
+use super::StoreError;
+use super::database::ShortKey;
+use super::decision::{Decision, ROW_HEADER_BYTES};
+use super::memtable::{Changes, RowChange, is_only_row};
+use super::view::{PrefixRange, View, short_key};
+
+/// The rows that a transaction writes share buffers of this size.
+const WRITTEN_BUFFER_BYTES: usize = 4 * 1024;
+
+/// Its own changes over the state of a view.
+pub struct Transaction {
+    pub(super) view: View,
+    pub(super) changes: Changes,
+    /// See [`Transaction::changed_bytes`].
+    changed_bytes: usize,
+    /// The [bits](table_bit) of the tables in `changes`. Most reads are of other tables.
+    changed_tables: u128,
+    /// The rows of the view that were read by key.
+    read: RefCell<HashMap<ShortKey, RowChange>>,
+    /// The last row that was written, with its key in front.
+    encoded: Vec<u8>,
+    /// Space for the next keys and values of `changes`.
+    written: BytesMut,
+}
+
+impl Transaction {
+    /// A transaction without changes.
+    pub fn over(view: View) -> Self {
+        Self {
+            view,
+            changes: Changes::new(),
+            changed_bytes: 0,
+            changed_tables: 0,
+            read: RefCell::default(),
+            encoded: Vec::new(),
+            written: BytesMut::new(),
+        }
+    }
+
+    /// Makes the changes of `decision`, whatever state that was made on. This is for reading what is left of a log.
+    pub fn include(&mut self, decision: &Decision) {
+        decision.changes().for_each(|(key, change)| self.change(key, change));
+    }
+
+    /// The values that it has written to one table.
+    pub fn written(&self, table: u8) -> impl Iterator<Item = &[u8]> {
+        let own = self.changes.iter().filter(move |(key, _)| key[0] == table);
+        own.filter_map(|(_, change)| change.as_deref())
+    }
+
+    /// Most bytes that its changes take in a decision.
+    pub fn changed_bytes(&self) -> usize {
+        self.changed_bytes
+    }
+
+    /// Its changes, for the log entry directly behind its view. Rows that it has read and then written unchanged are left out.
+    pub fn into_decision(self) -> Decision {
+        let Self { view, mut changes, read, .. } = self;
+        let read = read.into_inner();
+        changes.retain(|key, after| match is_only_row(key) {
+            true => view.rows.get(key).as_ref() != Some(after),
+            false => read.get(&key[..]) != Some(after),
+        });
+        Decision::new(view.position.unwrap_or_default(), &changes)
+    }
+
+    /// The value under the key of a row.
+    fn value_at(&self, key: &[u8]) -> Result<RowChange, StoreError> {
+        if self.changed_tables & table_bit(key[0]) != 0
+            && let Some(change) = self.changes.get(key)
+        {
+            return Ok(change.clone());
+        }
+        if is_only_row(key) {
+            return self.view.value_at(key);
+        }
+        if let Some(value) = self.read.borrow().get(key) {
+            return Ok(value.clone());
+        }
+        let value = self.view.value_at(key)?;
+        self.read.borrow_mut().insert(ShortKey::from(key), value.clone());
+        Ok(value)
+    }
+
+    fn change(&mut self, key: Bytes, change: RowChange) {
+        let value_bytes = |change: &RowChange| change.as_ref().map_or(0, Bytes::len);
+        let key_bytes = ROW_HEADER_BYTES + key.len();
+        self.changed_tables |= table_bit(key[0]);
+        self.changed_bytes += key_bytes + value_bytes(&change);
+        if let Some(earlier) = self.changes.insert(key, change) {
+            self.changed_bytes -= key_bytes + value_bytes(&earlier);
+        }
+    }
+}
+
+/// A bit for a table. Two tables may share one.
+fn table_bit(table: u8) -> u128 {
+    1_u128.rotate_left(table.into())
+}
+
+impl Tables for Transaction {
+    fn get(&self, table: u8, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        Ok(self.value_at(&short_key(table, key))?)
+    }
+
+    fn range(
+        &self,
+        table: u8,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        let is_changed = self.changed_tables & table_bit(table) != 0;
+        let changes = if is_changed { &self.changes } else { &Changes::new() };
+        Ok(self.view.values_in(&PrefixRange::new(table, prefix, after), changes, limit)?)
+    }
+}
+
+impl TablesMut for Transaction {
+    fn set(&mut self, table: u8, key: &[u8], encode: &dyn Fn(&mut Vec<u8>)) {
+        let Self { encoded, written, .. } = self;
+        encoded.clear();
+        encoded.push(table);
+        encoded.extend_from_slice(key);
+        encode(encoded);
+        if written.capacity() < encoded.len() {
+            *written = BytesMut::with_capacity(WRITTEN_BUFFER_BYTES.max(encoded.len()));
+        }
+        written.extend_from_slice(encoded);
+        let (key, value) = (written.split_to(1 + key.len()).freeze(), written.split().freeze());
+        self.change(key, Some(value));
+    }
+
+    fn unset(&mut self, table: u8, key: &[u8]) {
+        self.change(short_key(table, key).into_vec().into(), None);
+    }
+}
