@@ -138,7 +138,7 @@ impl Bed {
             &StateStoreOptions::default(),
             snapshots,
             &log,
-            strongroom_node::disk::replaced::has_more,
+            |_, _, _| Ok(false),
         );
         let mut bed =
             Self { state_store: state_store.expect("a state store"), next: 0, _dir: dir, _log: log };

@@ -13,17 +13,15 @@
 //! | `key_cause` | why somebody does not get a key, and the next step, in words |
 //! | [`https`] | a small client for calls to other services |
 //! | [`backup`] | backup files: write, verify, restore, drill, schedule |
-//! | [`raft`] | consensus, membership and background tasks; no other module names openraft |
+//! | [`raft`] | commits commands, changes the members, and runs the background tasks; no other module names openraft |
 //! | [`disk`] | the journal, cut-off keys and other files beside the state; reading a damaged disk |
 //! | [`seal`] | the keyring; seals and opens secrets |
-//! | `duties` | runs the background duties: timer, stop, last success and last error |
 //! | [`metrics`] | the counters and timers of a node |
 //! | [`telemetry`] | logs |
 
 mod approval_cause;
 pub mod backup;
 pub mod disk;
-mod duties;
 pub mod grpc;
 pub mod https;
 mod key_cause;

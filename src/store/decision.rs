@@ -51,6 +51,11 @@ impl Decision {
         Self(record.into())
     }
 
+    /// A decision that changes nothing, for the entry behind `base`.
+    pub fn empty(base: LogPosition) -> Self {
+        Self::new(base, &Changes::new())
+    }
+
     /// The entry on whose state it was decided. It is right only directly behind that one.
     pub fn base(&self) -> LogPosition {
         let mut header = &self.0[2..];

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `entries` | the log entries of releases up to 0.4.0, which hold commands |
 //! | `log` | converts a log of such entries |
-//! | `tests` | the bytes that releases have stored, which must keep decoding |
+//! | `tests` | among them the bytes that releases have stored, which must keep decoding |
 
 mod entries;
 mod log;

@@ -5,8 +5,6 @@ use std::sync::{Arc, OnceLock};
 use futures_util::stream;
 use strongroom_config::{Config, TlsFiles};
 use strongroom_node::raft::Committed;
-use strongroom_node::raft::network::peers::{PeerClient, Peers};
-use strongroom_node::raft::types::Member;
 use strongroom_protocol::proto::peer::forwarded_outcome::Outcome;
 use strongroom_protocol::proto::peer::{
     Announcement, CallBackRequest, DescribeRequest, DigestsRequest, Envelope, FetchSnapshotRequest,
@@ -14,6 +12,8 @@ use strongroom_protocol::proto::peer::{
     ReadIndexRequest, RelayRequest,
 };
 use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_replication::network::peers::{PeerClient, Peers};
+use strongroom_replication::types::Member;
 use strongroom_store::format;
 use strongroom_values::ids::{ClusterId, NodeId};
 use tonic::Status;

@@ -9,8 +9,8 @@ use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::apply;
 use strongroom_node::raft::consensus::decide::decide;
-use strongroom_node::raft::storage::{Storage, StorageOptions};
-use strongroom_node::raft::types::TypeConfig;
+use strongroom_replication::storage::{Storage, StorageOptions};
+use strongroom_replication::types::TypeConfig;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::Payload;
@@ -64,7 +64,7 @@ impl Node {
     /// Opens a node as its server does, up to where openraft would take over.
     pub async fn open(dir: &Path, options: StorageOptions) -> Result<Self, StoreError> {
         let data = DataDir::open_or_create(dir)?;
-        let storage = Storage::open(&data, options).await?;
+        let storage = strongroom_node::disk::open(&data, options).await?;
         let (mut log, mut state_machine) = (storage.log_store(), storage.state_machine());
         StorageHelper::<TypeConfig, _, _>::new(&mut log, &mut state_machine)
             .with_id(1)

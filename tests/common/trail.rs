@@ -10,8 +10,8 @@ use strongroom_domain::audit::latest::{AddedEvent, Event};
 use strongroom_domain::audit::{AuditEvent, AuditRecord, line};
 use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
 use strongroom_domain::state::growth::Grown;
-use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_protocol::proto::{NodeStatus, ReadAuditRequest, StatusResponse};
+use strongroom_replication::storage::StorageOptions;
 use strongroom_store::directory::DataDir;
 use strongroom_trail::ChainHead;
 use strongroom_trail::line::link;
@@ -55,7 +55,8 @@ pub async fn all_on_record(test: &TestCluster, nodes: &[NodeId]) {
 /// The audit trail of a stopped node; its chain holds.
 pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
     let data = DataDir::open_or_create(data(test, node)).expect("the node is stopped");
-    let storage = Storage::open(&data, StorageOptions::default()).await.expect("its storage opens");
+    let storage =
+        strongroom_node::disk::open(&data, StorageOptions::default()).await.expect("its storage opens");
     storage.replay_committed().await.expect("what is committed applies");
     let (mut records, view) = (Vec::<AuditRecord>::new(), storage.state_store.view().expect("a view"));
     let heads = lookup::heads(&view).expect("read");

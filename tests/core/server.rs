@@ -11,14 +11,14 @@ use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::testing::logged;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
-use strongroom_node::raft::network::peers::{PeerClient, Peers};
-use strongroom_node::raft::types::Member;
 use strongroom_node::server::{Server, ServerError, StopSignals, initialize};
 use strongroom_protocol::proto::peer::{
     DescribeRequest, Envelope, ForwardedChange, ProveCustodyRequest, ReadIndexRequest,
 };
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_replication::network::peers::{PeerClient, Peers};
+use strongroom_replication::types::Member;
 use strongroom_store::format;
 use strongroom_testing as common;
 use strongroom_values::ids::{KeyId, NodeId, RequestId, Role, Timestamp};

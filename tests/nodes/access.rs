@@ -157,7 +157,7 @@ async fn peers_only(access: &Access) {
         &access.named("operator"),
     ))
     .expect("loaded");
-    let peers = strongroom_node::raft::network::peers::Peers::new(tls, std::sync::Arc::default());
+    let peers = strongroom_replication::network::peers::Peers::new(tls, std::sync::Arc::default());
     let mut client = peers.stranger(&node.peer_address(), strongroom_protocol::tls::ExpectedPeer::Node(1));
     let status =
         client.describe(strongroom_protocol::proto::peer::DescribeRequest {}).await.expect_err("not a node");

@@ -5,9 +5,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_protocol::proto::{Consistency, NodeStatus};
 use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest};
+use strongroom_replication::storage::StorageOptions;
 use strongroom_rows::Tables as _;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::Payload;
@@ -328,7 +328,7 @@ async fn the_database_of_a_node_killed_under_load_is_a_replay_of_its_log() {
 /// Opens the storage of a stopped node without starting consensus. Returns the applied position of its database.
 async fn assert_database_is_a_replay(data: &Path) -> u64 {
     let data = DataDir::open_or_create(data).expect("nobody has it open");
-    let storage = Storage::open(&data, StorageOptions::default()).await.expect("it opens");
+    let storage = strongroom_node::disk::open(&data, StorageOptions::default()).await.expect("it opens");
     let applied = storage.state_store.applied();
     let mut replay = std::collections::BTreeMap::new();
     let entries = storage.log.read(0, applied.index() + 1, usize::MAX).await.expect("read");

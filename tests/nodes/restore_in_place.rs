@@ -13,10 +13,10 @@ use strongroom_domain::audit::{self, AuditEvent, AuditRecord};
 use strongroom_domain::reports::lookup;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::raft::recovery::Allowed;
-use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_node::server::recover::{RecoverError, RecoveryOrder, recover};
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_replication::storage::StorageOptions;
 use strongroom_store::directory::DataDir;
 use strongroom_values::ids::{ClusterId, NodeId};
 
@@ -146,7 +146,8 @@ async fn quorum_given_up(test: &TestCluster, node: NodeId, expected: &[&str]) ->
 async fn audit_of(test: &TestCluster, node: NodeId) -> (ClusterId, Vec<AuditEvent>) {
     let data = DataDir::open_or_create(test.cluster.layout().node(node).expect("a node").data_path());
     let data = data.expect("the node is stopped");
-    let storage = Storage::open(&data, StorageOptions::default()).await.expect("its storage opens");
+    let storage =
+        strongroom_node::disk::open(&data, StorageOptions::default()).await.expect("its storage opens");
     storage.replay_committed().await.expect("what is committed applies");
     let (cluster, records, heads) = {
         let view = storage.state_store.view().expect("a view");

@@ -8,9 +8,9 @@ use std::time::Instant;
 
 use strongroom_client::Deposit;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_replication::storage::{Storage, StorageOptions};
 use strongroom_store::directory::{DIRECTORY_FORMAT, DataDir};
 use strongroom_store::format::{Payload, VERSION};
 use strongroom_values::ids::{LogPosition, NodeId};
@@ -136,7 +136,7 @@ impl Stopped {
 
     async fn storage(&self) -> Storage {
         let data = DataDir::open_or_create(&self.data).expect("the node is stopped");
-        Storage::open(&data, StorageOptions::default()).await.expect("its storage opens")
+        strongroom_node::disk::open(&data, StorageOptions::default()).await.expect("its storage opens")
     }
 
     /// Starts the node, which must end by itself with `code`; what it said.

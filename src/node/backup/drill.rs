@@ -17,9 +17,9 @@ use uuid::Uuid;
 use super::folder::check_space;
 use super::{Backup, BackupContents, BackupError, FirstMember, apart, restore};
 use crate::raft::Node;
-use crate::raft::storage::{Storage, StorageOptions};
-use crate::raft::types::Member;
 use crate::seal::plugin_of;
+use strongroom_replication::storage::StorageOptions;
+use strongroom_replication::types::Member;
 
 /// Most keys that a drill opens.
 const SAMPLE_KEYS: u64 = 1_000;
@@ -44,7 +44,7 @@ pub(super) async fn rehearse(node: &Node, backup: Backup, scratch: &Path) -> Res
     restore(&contents, &keyring, &directory, first).await?;
 
     // Opened anew, as the first start of the restored node would.
-    let restored = Storage::open(&directory, StorageOptions::default()).await?;
+    let restored = crate::disk::open(&directory, StorageOptions::default()).await?;
     let node = node.clone();
     apart(move || {
         compare(&restored.state_store.view()?, &node, &sample, contents.audit)?;

@@ -46,9 +46,9 @@ pub use self::keeper::{BackupKeeper, FREEZE_MAX};
 pub use self::listing::{files_in, is_disk};
 pub(crate) use self::restore::restore_as;
 pub use self::restore::{FirstMember, restore};
-use crate::duties::Failure;
 use crate::raft::NodeError;
 use crate::seal::SealError;
+use strongroom_duties::Failure;
 
 /// Why a backup was not made, or cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -15,9 +15,9 @@ use super::file::CHUNK_BYTES;
 use super::{BackupContents, BackupError};
 use crate::raft::now;
 use crate::raft::recovery::{next_keyring, restored_keyring};
-use crate::raft::storage::{Storage, StorageOptions};
-use crate::raft::types::Member;
 use crate::seal::Keyring;
+use strongroom_replication::storage::{Storage, StorageOptions};
+use strongroom_replication::types::Member;
 
 /// The only member of a restored cluster.
 pub struct FirstMember {
@@ -56,9 +56,9 @@ pub(crate) async fn restore_as(
     let cluster = ClusterId(Uuid::new_v4());
     let commands = first_commands(contents, keyring, &first, cluster, successor)?;
     directory.claim(&Owner { cluster: contents.cluster.name.clone(), node: first.id })?;
-    let storage = Storage::open(directory, StorageOptions::default()).await?;
+    let storage = crate::disk::open(directory, StorageOptions::default()).await?;
     install(&contents.backup.snapshot, &storage).await?;
-    storage.begin_history(first.id, first.member, &commands).await?;
+    crate::raft::recovery::begin_history(&storage, first.id, first.member, &commands).await?;
     storage.close().await?;
     Ok(cluster)
 }

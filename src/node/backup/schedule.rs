@@ -26,8 +26,8 @@ use strongroom_values::ids::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{BackupError, BackupKeeper, apart};
-use crate::duties::{Failure, Next, Schedule, report};
 use crate::raft::{Consensus, NodeError, now};
+use strongroom_duties::{Failure, Next, Schedule, report};
 
 /// Between two looks at what is in memory.
 const TICK: Duration = Duration::from_millis(500);

@@ -3,7 +3,7 @@
 //! Raft removes only entries that were never committed, unless a majority has forgotten them. Then this node may have
 //! the last copy of an acknowledged key, and cannot know it. So the keys are written here, sealed as they are, before
 //! the log is cut. The `raft` module returns those that the cluster lacks, and removes the file (see
-//! `raft::disk_loss::salvage` in the node).
+//! `raft::salvage` in the node).
 //!
 //! The same holds for a revocation. The rows of the entries are laid over the state to find such [changes](strongroom_domain::salvage).
 

@@ -7,7 +7,7 @@
 //! | [`cut_off`] | the keys of entries that Raft has removed from the log |
 //! | [`remains`] | whatever is left on a damaged disk |
 //! | `entries` | the rows and keys in log entries that were not applied |
-//! | [`replaced`] | whether a state has keys that its replacement lacks |
+//! | `replaced` | whether a state has keys that its replacement lacks |
 //! | [`census`] | the saved index of lists and totals |
 //! | [`machines`] | the rows of a report, joined in temporary files |
 
@@ -17,4 +17,33 @@ mod entries;
 pub mod journal;
 pub mod machines;
 pub mod remains;
-pub mod replaced;
+mod replaced;
+
+use std::sync::Arc;
+
+use strongroom_replication::storage::{Keeper, Storage, StorageOptions};
+use strongroom_store::StoreError;
+use strongroom_store::directory::DataDir;
+use strongroom_upgrade::{convert_log, has_old_entries};
+
+use self::cut_off::CutOff;
+
+/// Opens the log and the state in `data`, and converts the log of an earlier release.
+///
+/// # Errors
+/// As [`Storage::open`] and [`convert_log`].
+pub async fn open(data: &DataDir, options: StorageOptions) -> Result<Storage, StoreError> {
+    let cut_off = CutOff::of(data);
+    let keeper = Keeper {
+        has_more: replaced::has_more,
+        before_cut: Arc::new(move |log, state, from| cut_off.keep(log, state, from)),
+    };
+    let storage = Storage::open(data, options.clone(), keeper.clone()).await?;
+    if !has_old_entries(data, &storage.log)? {
+        return Ok(storage);
+    }
+    let converted = convert_log(data, &storage.log, &storage.state_store).await;
+    converted.and(storage.state_store.close().await)?;
+    drop(storage);
+    Storage::open(data, options, keeper).await
+}

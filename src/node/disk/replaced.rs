@@ -1,6 +1,6 @@
 //! Decides whether a state that is being [replaced](strongroom_store::replaced) must be kept. Keys are never deleted, and a
 //! right that has ended stays ended. So if the new state lacks either, the cluster has lost it, and
-//! `raft::disk_loss::salvage` gives it back from the old one.
+//! `raft::salvage` gives it back from the old one.
 
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::audit::{AuditRecord, Heads};
@@ -12,7 +12,7 @@ use strongroom_store::replaced::StoredRows;
 use strongroom_store::{StoreError, format};
 
 /// The node's [`HasMore`](strongroom_store::replaced::HasMore).
-pub fn has_more(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
+pub(super) fn has_more(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
     Ok(has_more_keys(old, new, upto)? || has_more_changes(old, new, upto)?)
 }
 

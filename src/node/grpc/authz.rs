@@ -1,5 +1,6 @@
 //! Authorisation on the peer port: which node calls, and whether it may.
 
+use crate::raft::NodeError;
 use std::sync::Once;
 
 use strongroom_domain::cluster::lineage::may_represent_related_cluster;
@@ -10,9 +11,9 @@ use tonic::Request;
 use super::connection;
 use crate::raft::admission::call_back::MemberCall;
 use crate::raft::admission::removed;
-use crate::raft::network::peers::{CLUSTER_HEADER, PROCESS_HEADER, STORAGE_HEADER};
 use crate::service::authz::check_certificate;
 use crate::service::{Service, ServiceError};
+use strongroom_replication::network::peers::{CLUSTER_HEADER, PROCESS_HEADER, STORAGE_HEADER};
 
 /// A node that calls on the peer port.
 #[derive(Debug, Clone)]
@@ -93,7 +94,7 @@ impl Service {
         if storage.is_some() {
             caller.check_is_not_related()?;
             self.check_has_not_left(id)?;
-            self.node.check_takes_part()?;
+            self.node.check_takes_part().map_err(NodeError::from)?;
         } else if must_name_storage {
             return Err(ServiceError::failed_precondition(format!(
                 "the calling node did not send the ID of this node's data directory (header \

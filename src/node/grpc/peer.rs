@@ -1,6 +1,7 @@
 //! Calls between nodes. This file checks which node calls; the encoded bodies belong to
 //! [`raft`](crate::raft).
 
+use crate::raft::leader::PROPOSE_TIMEOUT;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt};
@@ -22,13 +23,13 @@ use tracing::Instrument;
 
 use super::authz::PeerCaller;
 use super::{StatusStream, streamed};
-use crate::raft::disk_loss::recovering::VotingState;
 use crate::raft::leader::Forwarded;
 use crate::raft::maintenance::divergence::READINESS_TIMEOUT;
-use crate::raft::network::PeerError;
 use crate::raft::{Committed, NodeError, forwarding};
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError, error, wire};
+use strongroom_replication::disk_loss::recovering::VotingState;
+use strongroom_replication::network::PeerError;
 
 #[tonic::async_trait]
 impl PeerService for Service {
@@ -83,18 +84,22 @@ impl PeerService for Service {
         // Only the credentials are cloned: a stream that ends late must not keep the node alive.
         let tls = self.tls.clone();
         let frames = while_authorized(request.into_inner(), move || Ok(caller.check(&tls)?));
-        Ok(Response::new(self.node.append(id, frames).map(|answer| answer.map_err(Status::from)).boxed()))
+        Ok(Response::new(
+            self.node.append(id, frames).map(|answer| Ok(answer.map_err(NodeError::from)?)).boxed(),
+        ))
     }
 
     async fn vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         let caller = self.authorize_peer(&request)?.id;
         self.node.check_candidate(&Self::member_call(&request, caller)?).await?;
-        Ok(Response::new(self.node.vote(caller, &request.into_inner().body).await?))
+        Ok(Response::new(self.node.vote(caller, &request.into_inner().body).await.map_err(NodeError::from)?))
     }
 
     async fn pre_vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         let caller = self.authorize_peer(&request)?.id;
-        Ok(Response::new(self.node.pre_vote(caller, &request.into_inner().body).await?))
+        Ok(Response::new(
+            self.node.pre_vote(caller, &request.into_inner().body).await.map_err(NodeError::from)?,
+        ))
     }
 
     async fn transfer_leader(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
@@ -115,7 +120,9 @@ impl PeerService for Service {
                 "this node cannot become the leader until its clock is corrected: {skew}"
             )));
         }
-        Ok(Response::new(self.node.transfer_leader(caller, &request.into_inner().body).await?))
+        Ok(Response::new(
+            self.node.transfer_leader(caller, &request.into_inner().body).await.map_err(NodeError::from)?,
+        ))
     }
 
     async fn install_snapshot(
@@ -123,7 +130,9 @@ impl PeerService for Service {
         request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<Envelope>, Status> {
         let caller = self.authorize_peer(&request)?.id;
-        Ok(Response::new(self.node.install_snapshot(caller, request.into_inner()).await?))
+        Ok(Response::new(
+            self.node.install_snapshot(caller, request.into_inner()).await.map_err(NodeError::from)?,
+        ))
     }
 
     async fn propose_many(
@@ -178,7 +187,8 @@ impl PeerService for Service {
 
     async fn readmit(&self, request: Request<ReadmitRequest>) -> Result<Response<ReadmitResponse>, Status> {
         let caller = self.authorize_member(&request)?.id;
-        let entry = self.node.readmit(caller).await?;
+        let entry =
+            self.node.readmit(caller).await.map_err(|error| NodeError::of_write(error, PROPOSE_TIMEOUT))?;
         Ok(Response::new(ReadmitResponse { term: entry.term, index: entry.index }))
     }
 

@@ -19,8 +19,8 @@ use super::message::Message;
 use super::output::Output;
 use super::queue::{Queue, pause_after};
 use super::{Receiver, audience, bulk};
-use crate::duties::{Failure, Next};
 use crate::raft::{Node, NodeError, now, on_own_thread, unexpected};
+use strongroom_duties::{Failure, Next};
 
 /// The shortest pause between two looks at the trail.
 const POLL: Duration = Duration::from_millis(500);

@@ -7,6 +7,8 @@ use strongroom_domain::latest::Denial;
 use strongroom_domain::reports::lookup::LookupError;
 use strongroom_domain::state::StateError;
 use strongroom_protocol::wording;
+use strongroom_replication::ReplicaError;
+use strongroom_replication::sequencer::WriteError;
 use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
 use strongroom_store::quarantine::Quarantine;
@@ -16,10 +18,10 @@ use strongroom_values::refusal::Refusal;
 
 use super::admission::clock_skew::Skew;
 use super::membership::{Obstacle, Refused};
-use super::network::PeerError;
 use super::stop_reason::StopReason;
-use crate::duties::Failure;
 use crate::seal::SealError;
+use strongroom_duties::Failure;
+use strongroom_replication::network::PeerError;
 
 /// A failure of the replicated service.
 #[derive(Debug, thiserror::Error)]
@@ -137,7 +139,27 @@ impl From<Refusal> for NodeError {
     }
 }
 
+impl From<ReplicaError> for NodeError {
+    fn from(error: ReplicaError) -> Self {
+        match error {
+            ReplicaError::Excluded(why) => Self::Excluded(why),
+            ReplicaError::Fatal(why) => Self::Fatal(why),
+            ReplicaError::Peer(error) => Self::Peer(error),
+            ReplicaError::Store(error) => Self::Store(error),
+        }
+    }
+}
+
 impl NodeError {
+    /// The error of a write that has `waited` so long.
+    pub(crate) fn of_write(error: WriteError, waited: Duration) -> Self {
+        match error {
+            WriteError::Discarded => Self::Unconfirmed(waited),
+            WriteError::Failed(why) | WriteError::Undecidable(why) => Self::Fatal(why),
+            WriteError::NotLeader(leader) => Self::NotLeader(leader),
+        }
+    }
+
     /// The error for store work that panicked, or that was cancelled because the node is stopping.
     pub(super) fn cut_off(why: std::io::Error) -> Self {
         Self::Fatal(format!("a database read was interrupted: {why}"))

@@ -1,4 +1,5 @@
-//! Runs the Raft group. Only this module uses openraft.
+//! Commits the commands of the domain through [replication](strongroom_replication). No other module of the node uses
+//! openraft.
 //!
 //! The rest of the program uses [`Node`], a member of the cluster. The write path comes first:
 //!
@@ -6,41 +7,37 @@
 //! |---|---|
 //! | [`consensus`] | commits commands, confirms reads, knows the members and this replica |
 //! | [`admission`] | says whether this node may take a command now |
-//! | [`storage`] | implements openraft's storage on the `store` module |
-//! | [`network`] | implements openraft's network on the peer service |
 //! | [`membership`] | changes the members and the leader |
 //! | [`recovery`] | starts a new cluster from one surviving node |
-//! | [`disk_loss`] | handles disks that come back with less data than they had |
+//! | [`salvage`] | brings back what the cluster has lost: from a node's own disk, an old node, or an old disk |
 //! | [`maintenance`] | runs the background tasks; none of the modules above imports it |
 //! | [`node`] | starts and stops all of these |
 
 pub mod admission;
 pub mod consensus;
-pub mod disk_loss;
 mod error;
 pub mod maintenance;
 pub mod membership;
-pub mod network;
 pub mod node;
 mod observe;
 pub mod recovery;
+pub mod salvage;
 mod stop_reason;
-pub mod storage;
-pub mod types;
 
 use std::time::Duration;
 
 pub use consensus::{Committed, Consensus, NodeOptions, forwarding, leader};
 pub use error::NodeError;
-pub use maintenance::digest_vote::Agreement;
 pub use maintenance::disk_usage::Usage;
-pub use maintenance::rescue::open_storage;
+pub use maintenance::rescue::{open_storage, set_aside};
 pub use maintenance::reseal::RotationOrder;
 pub use node::Node;
 pub use observe::{Freshness, PeerView, Vitals};
 pub use stop_reason::StopReason;
 use strongroom_domain::command::Reply;
 pub use strongroom_protocol::clock::now;
+pub use strongroom_replication::digest_vote::Agreement;
+pub use strongroom_replication::types::Member;
 pub use strongroom_store::quarantine::Quarantine;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
@@ -48,7 +45,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 pub(crate) async fn on_own_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, NodeError> + Send + 'static,
 ) -> Result<T, NodeError> {
-    storage::blocking::run_blocking(work).await.map_err(NodeError::cut_off)?
+    strongroom_replication::storage::blocking::run_blocking(work).await.map_err(NodeError::cut_off)?
 }
 
 /// An interval for a background task. After a late tick, the next one comes no sooner than `period`.

@@ -10,8 +10,8 @@ use super::consensus::{Consensus, NodeOptions, check_start};
 use super::error::NodeError;
 use super::maintenance::{Maintenance, MaintenanceFiles};
 use super::membership::Membership;
-use super::storage::Storage;
 use crate::seal::NodeKey;
+use strongroom_replication::storage::Storage;
 
 /// A member of the cluster. Clones share it. It dereferences to [`Consensus`].
 #[derive(Clone)]
@@ -63,7 +63,7 @@ impl Node {
             biased;
             duty = self.duties().panicked() => NodeError::Fatal(format!("the background task {duty} has crashed")),
             error = self.maintenance.divergence.log_overflow() => error,
-            error = self.forked() => error,
+            () = self.forked() => super::StopReason::Forked.into(),
             error = self.ended() => error,
         }
     }

@@ -8,7 +8,7 @@ use strongroom_store::digest::Digest;
 use strongroom_values::ids::NodeId;
 
 use super::node::Node;
-use super::storage::HeldLog;
+use strongroom_replication::storage::HeldLog;
 
 /// The Raft state of this node.
 #[derive(Debug, Clone)]

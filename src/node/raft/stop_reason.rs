@@ -2,7 +2,7 @@
 
 use strongroom_domain::state::features::FeatureLevel;
 
-use super::storage::HeldLog;
+use strongroom_replication::storage::HeldLog;
 
 /// Why a node refuses to start, or cannot go on.
 #[derive(Debug, thiserror::Error)]

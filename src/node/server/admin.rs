@@ -13,13 +13,13 @@ use strongroom_store::metrics::StateWork;
 use strongroom_values::ids::Timestamp;
 
 use super::admin_http::Admin;
-use crate::duties::DutyStatus;
 use crate::metrics::{Metric, MetricValues, metric_list};
 use crate::notify::Backlog;
 use crate::raft::maintenance::key_check::{CompletePass, Opening};
 use crate::raft::{Agreement, Usage, Vitals};
 use crate::service::health::DISK_FULL_BYTES;
 use crate::service::{Service, now, wire};
+use strongroom_duties::DutyStatus;
 
 /// The values of the label `role`.
 const ROLES: [&str; 5] = ["leader", "follower", "candidate", "learner", "stopped"];

@@ -21,8 +21,8 @@ use tonic_health::server::HealthReporter;
 
 use super::grpc::GrpcServices;
 use super::observe::CallerKind;
-use crate::raft::network::peers::PEER_MESSAGE_MAX_BYTES;
 use crate::service::{API_MESSAGE_MAX_BYTES, Service};
+use strongroom_replication::network::peers::PEER_MESSAGE_MAX_BYTES;
 
 /// The services that gRPC health reports on. The empty name is the node as a whole.
 const HEALTH_NAMES: [&str; 14] = [

@@ -23,11 +23,11 @@ use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::HOUR_MS;
 
-use crate::duties::{Duties, Failure, Schedule};
 use crate::service::failing::{
     DIRECTORY_IMPORT, NAME_RESOLUTION, PORTAL_CERTIFICATE, REVOCATION_FILE, SIGN_IN_SETTINGS, START_FILES,
 };
 use crate::service::{Service, now};
+use strongroom_duties::{Duties, Failure, Schedule};
 
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// After this long without a complete import of the directory, it has stopped. A site may run it only once a day.

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::checks::Checks;
-use crate::duties::{Duties, Failure, report};
 use crate::service::Service;
 use crate::web::WebSetup;
+use strongroom_duties::{Duties, Failure, report};
 
 /// How often certificate files are checked for changes.
 const CERTIFICATE_POLL: Duration = Duration::from_secs(2);

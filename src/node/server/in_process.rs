@@ -1,4 +1,4 @@
-//! Nodes in this process, for tests that must reach behind the ports. They have no web port.
+//! Nodes in this process, for tests that must reach behind the ports.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -104,12 +104,10 @@ impl Fixture {
     }
 
     pub(crate) async fn serve(&self, id: NodeId) -> Running {
-        let server = Server::start(&Config { web: None, ..self.config(id) }).await.unwrap();
+        let server = Server::start(&self.config(id)).await.unwrap();
         let (node, stop) = (server.node().clone(), StopSignals::default());
         let (gate, service) = (server.service.gate.clone(), server.service.clone());
-        let ended =
-            tokio::spawn(server.serve(stop.clone(), |_, _, _, _| unreachable!("there is no web port")));
-        Running { node, gate, service, ended, stop }
+        Running { node, gate, service, ended: tokio::spawn(server.run(stop.clone())), stop }
     }
 
     /// Nodes 1 to 3 as voters, led by node 1.

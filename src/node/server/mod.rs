@@ -34,6 +34,7 @@ use strongroom_domain::command::{Action, Command, Initialize, Reply};
 use strongroom_domain::latest::{Credential, Source};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, WebTls};
+use strongroom_replication::ReplicaOptions;
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::log::LogOptions;
 use strongroom_store::policy::SnapshotPolicy;
@@ -55,9 +56,6 @@ use crate::backup::{BackupError, BackupKeeper};
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::raft::admission::{kin, removed};
-use crate::raft::network::PeerError;
-use crate::raft::storage::StorageOptions;
-use crate::raft::types::Member;
 use crate::raft::{Node, NodeError, NodeOptions, open_storage};
 use crate::seal::{Keyring, NodeKey, SealError};
 use crate::service::authority::OwnCredential;
@@ -69,6 +67,9 @@ use crate::service::sessions::Sessions;
 use crate::service::{NodeStreams, Service, now, settings};
 use crate::telemetry;
 use crate::web::{self, WebSetup};
+use strongroom_replication::network::PeerError;
+use strongroom_replication::storage::StorageOptions;
+use strongroom_replication::types::Member;
 
 /// Longest a stopped node waits for its last tasks: all that they wait for answers or fails within this time.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -179,16 +180,16 @@ fn claim(config: &Config) -> Result<Claimed, ServerError> {
     net::load(&checks::addresses_file(config));
     let tls = of_files.map_or_else(|| check_is_own(config, credential::load(config, &key)?), Ok)?;
     let metrics = Metrics::default();
-    let options = NodeOptions {
+    let replica = ReplicaOptions {
         id: config.node_id,
         member: member(config, &directory),
         heartbeat_ms: config.raft.heartbeat_ms,
         election_min_ms: config.raft.election_min_ms,
         election_max_ms: config.raft.election_max_ms,
         keep_entries: config.raft.keep_entries,
-        feature_level: config.upgrade.feature_level(),
-        metrics: metrics.clone(),
     };
+    let options =
+        NodeOptions { replica, feature_level: config.upgrade.feature_level(), metrics: metrics.clone() };
     Ok(Claimed { tls, directory, key, options, storage: storage_options(config, &metrics) })
 }
 
@@ -403,15 +404,10 @@ impl Server {
     /// [`ServerError::Node`] if consensus stops by itself, for example because a disk failed, or if a background duty
     /// panics.
     pub fn run(self, stop: StopSignals) -> BoxFuture<'static, Result<(), ServerError>> {
-        Box::pin(self.serve(stop, serve_web))
+        Box::pin(self.serve(stop))
     }
 
-    /// `serve_web` is passed in, so that the tests of this crate that start a node need not compile the portal.
-    async fn serve(
-        self,
-        stop: StopSignals,
-        serve_web: fn(TcpListener, WebSetup, &Service, PortLimits) -> Port,
-    ) -> Result<(), ServerError> {
+    async fn serve(self, stop: StopSignals) -> Result<(), ServerError> {
         let Self { service, api, peer, admin, web, checks, limits, proxies } = self;
         let bound = |limit: u64| usize::try_from(limit).unwrap_or(Semaphore::MAX_PERMITS);
         let drain = limits.drain_timeout();

@@ -12,8 +12,8 @@ use strongroom_values::ids::NodeId;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::duties::{Failure, report};
 use crate::raft::Node;
+use strongroom_duties::{Failure, report};
 
 /// How often a starting node is checked for progress.
 const START_POLL: Duration = Duration::from_secs(2);

@@ -24,9 +24,9 @@ use strongroom_values::lineage::{Origin, Standing};
 
 use super::{ServerError, credential, load_tls, member};
 use crate::backup::{self, BackupContents, BackupError, FirstMember};
-use crate::raft::network::peers::{Peers, describe_at};
 use crate::raft::recovery::ASK_TIMEOUT;
 use crate::seal::Keyring;
+use strongroom_replication::network::peers::{Peers, describe_at};
 
 /// Machines that are read at once.
 const PAGE_MACHINES: usize = 1_024;

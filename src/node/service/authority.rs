@@ -33,10 +33,10 @@ use uuid::Uuid;
 use super::authz::Caller;
 use super::enrolment::{not_issued, page_of_devices};
 use super::{Service, ServiceError, now};
-use crate::duties::{Failure, Next};
 use crate::raft::consensus::AuthorityChange;
 use crate::raft::{NodeError, RotationOrder, on_own_thread};
 use crate::seal::Keyring;
+use strongroom_duties::{Failure, Next};
 
 /// Shortest pause between two looks at the cluster's CA.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(200);

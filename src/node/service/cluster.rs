@@ -23,8 +23,8 @@ use crate::raft::RotationOrder;
 use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::admission::feature_level::{held_back, supported_by};
 use crate::raft::consensus::AuthorityChange;
-use crate::raft::network::peers::{describe, process};
-use crate::raft::types::Member;
+use strongroom_replication::network::peers::{describe, process};
+use strongroom_replication::types::Member;
 
 /// Longest a member may take to answer before it is listed as unreachable.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -26,8 +26,8 @@ use strongroom_values::secret::Secret;
 use super::authz::Caller;
 use super::refusals::{DeviceAttempt, DeviceRequest};
 use super::{Service, ServiceError, error, now, wire};
-use crate::duties::{Failure, Next};
 use crate::raft::NodeError;
+use strongroom_duties::{Failure, Next};
 
 /// Most rows in a page of a list.
 pub const PAGE_ROWS_MAX: usize = 1_000;

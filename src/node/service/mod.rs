@@ -78,10 +78,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::backup::BackupKeeper;
-use crate::duties::Schedule;
 use crate::notify::Notifier;
 pub use crate::raft::now;
 use crate::raft::{Committed, Node, NodeError, on_own_thread};
+use strongroom_duties::Schedule;
 
 /// The audit chain is first checked this long after a start, when the node has caught up, and then hourly.
 const CHAIN_CHECK_AFTER: Duration = Duration::from_secs(120);

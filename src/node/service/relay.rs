@@ -5,7 +5,7 @@
 //! keeps its id, so it has one record. No request goes to a node that is behind: it may still have a key that was
 //! purged, or a right that has ended. The key comes back sealed.
 //!
-//! Nothing is passed on between two [histories](crate::raft::disk_loss::fork): a higher index in one of them says nothing
+//! Nothing is passed on between two [histories](strongroom_replication::disk_loss::fork): a higher index in one of them says nothing
 //! about the keys of the other.
 
 use std::sync::Arc;

@@ -14,8 +14,8 @@ use strongroom_values::certificates::ListHeading;
 
 use super::authz::Caller;
 use super::{Service, ServiceError, now};
-use crate::duties::{Failure, Schedule};
 use crate::raft::{NodeError, on_own_thread};
+use strongroom_duties::{Failure, Schedule};
 
 /// How often the lists are compared. It bounds the time from the commit of a list to its effect.
 const COMPARE_EVERY: Duration = Duration::from_millis(500);

@@ -2,7 +2,7 @@
 //! node, opens that source and asks here which of its keys the cluster lacks.
 //!
 //! The question takes no secrets. A key that comes with its secret is sealed under the current data key, like
-//! an escrow, and committed like the keys that a node [returns by itself](crate::raft::disk_loss::salvage).
+//! an escrow, and committed like the keys that a node [returns by itself](crate::raft::salvage).
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ use super::authz::Caller;
 use super::error::{self, unexpected};
 use super::escrow::{SEALINGS_MAX, seal};
 use super::{Service, ServiceError, wire};
-use crate::raft::disk_loss::salvage::merge::Bringer;
 use crate::raft::leader::PROPOSE_TIMEOUT;
+use crate::raft::salvage::merge::Bringer;
 use crate::raft::{Committed, Node, NodeError};
 use crate::seal::Keyring;
 

@@ -29,9 +29,9 @@ use super::bindings::WaitingBindings;
 use super::remedy::{Fault, Remedy};
 use super::sign_ins::SignIns;
 use super::{Service, ServiceError, now};
-use crate::duties::{Failure, Schedule};
 use crate::raft::NodeError;
 use crate::seal::Token;
+use strongroom_duties::{Failure, Schedule};
 
 /// How long a sign-in link works, in milliseconds.
 pub const LINK_LIFETIME_MS: u64 = 10 * 60 * 1_000;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::authz::Caller;
 use super::{Service, now};
-use crate::duties::{Failure, report};
+use strongroom_duties::{Failure, report};
 
 /// Most sign-ins that wait for a quorum. Further ones are only in the log.
 const WAITING_MAX: usize = 10_000;

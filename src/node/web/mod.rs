@@ -47,13 +47,13 @@ pub use self::http_request::{LongAnswer, WebConnection};
 use self::logo::Logo;
 use self::oidc::Provider;
 use self::password::Passwords;
-use crate::duties::{Duties, Schedule};
 pub use crate::https;
 use crate::seal::envelope::EnvelopeKey;
 use crate::service::checkin::Checkins;
 use crate::service::failing::{DIRECTORY, IDENTITY_PROVIDER};
 use crate::service::sessions::OtherServer;
 use crate::service::{ErrorKind, Service};
+use strongroom_duties::{Duties, Schedule};
 
 /// Between two checks of the identity provider, and of the controllers.
 const CHECK_EVERY: Duration = Duration::from_secs(30);

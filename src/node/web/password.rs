@@ -16,8 +16,8 @@ use strongroom_values::ids::Role;
 use strongroom_values::typed::lower;
 use tokio::sync::{Mutex, Semaphore};
 
-use crate::duties::Failure;
 use crate::service::checkin::limit::HourlyLimit;
+use strongroom_duties::Failure;
 
 /// Most failed attempts for one account at this node in an hour.
 const ACCOUNT_FAILURES_MAX: u64 = 5;

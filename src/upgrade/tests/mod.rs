@@ -7,6 +7,7 @@ mod corrections;
 mod growth;
 mod invitations;
 mod lineage;
+mod log;
 mod notify;
 mod recipients;
 mod retention;

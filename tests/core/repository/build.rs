@@ -27,6 +27,22 @@ fn the_client_builds_without_the_rules_and_the_stored_rows() {
 }
 
 #[test]
+fn the_store_and_replication_build_without_the_rules_and_the_rules_without_them() {
+    let domain = "strongroom-domain".to_owned();
+    assert!(libraries("strongroom-node").contains(&domain));
+    let below = tree(&[
+        "--edges",
+        "normal,dev",
+        "--package",
+        "strongroom-store",
+        "--package",
+        "strongroom-replication",
+    ]);
+    assert!(!below.iter().any(|library| library.starts_with(&domain)), "{below:?}");
+    assert!(!libraries(&domain).contains(&"strongroom-store".to_owned()));
+}
+
+#[test]
 fn the_tests_build_no_library_of_the_program_with_other_features() {
     // A build script can use a library with the program's features, and so hide a change. The first pass leaves those out.
     for edges in ["normal,no-proc-macro", "normal,build"] {

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The files of `src/node` that start tasks or threads themselves, how often, and why those are no duties.
+/// The files of `src/node` and `src/replication` that start tasks or threads themselves, how often, and why those are no duties.
 const NO_DUTIES: &[(&str, usize, &str)] = &[
+    ("../replication/replica/mod.rs", 2, "the task of a request"),
     ("backup/mod.rs", 1, "a thread that its caller waits for"),
-    ("duties/mod.rs", 1, "the runner"),
     ("https/mod.rs", 1, "one connection"),
-    ("raft/consensus/mod.rs", 2, "the task of a request"),
     ("raft/maintenance/fetch_snapshot.rs", 1, "one transfer"),
     ("raft/maintenance/repair.rs", 1, "one repair, which its duty waits for"),
     ("seal/identity_command.rs", 1, "waits for a killed process"),
@@ -40,7 +39,7 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
 fn a_node_starts_long_lived_tasks_only_as_duties() {
     let node = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/node");
     let mut found = BTreeMap::new();
-    for path in sources(&node) {
+    for path in [sources(&node), sources(&node.join("../replication"))].concat() {
         let text = fs::read_to_string(&path).expect("a source");
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         // `spawn()` starts a process.

@@ -13,8 +13,8 @@ use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_node::raft::Committed;
 use strongroom_node::raft::consensus::APPLY_TIMEOUT;
-use strongroom_node::raft::consensus::sequencer::WriteError;
 use strongroom_node::raft::leader::{PROPOSE_TIMEOUT, READ_TIMEOUT};
+use strongroom_replication::sequencer::WriteError;
 use strongroom_values::ids::{KeyId, NodeId, RequestId};
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use openraft::EntryPayload;
-use strongroom_node::raft::types::{LogId, Vote};
+use strongroom_replication::types::{LogId, Vote};
 use strongroom_store::watermark::LogWatermark;
 
 use crate::ledger::Halves;

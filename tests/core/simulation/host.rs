@@ -8,13 +8,11 @@ use std::{fs, io};
 use openraft::AsyncRuntime as _;
 use openraft::raft::VoteRequest;
 use strongroom_domain::command::{Action, Command};
-use strongroom_domain::state::features::FeatureLevel;
-use strongroom_node::metrics::Metrics;
-use strongroom_node::raft::NodeOptions;
-use strongroom_node::raft::consensus::sequencer::Sequencer;
-use strongroom_node::raft::disk_loss::recovering::VotingState;
-use strongroom_node::raft::storage::Storage;
-use strongroom_node::raft::types::Member;
+use strongroom_replication::ReplicaOptions;
+use strongroom_replication::disk_loss::recovering::VotingState;
+use strongroom_replication::sequencer::Sequencer;
+use strongroom_replication::storage::Storage;
+use strongroom_replication::types::Member;
 use strongroom_store::directory::DataDir;
 use strongroom_store::replaced::Replaced;
 use strongroom_values::ids::{NodeId, Role, Timestamp};
@@ -312,16 +310,14 @@ impl Host {
         remove(&self.dir);
     }
 
-    fn options(&self, world: &World) -> NodeOptions {
-        NodeOptions {
+    fn options(&self, world: &World) -> ReplicaOptions {
+        ReplicaOptions {
             id: self.id,
             member: self.member(),
             heartbeat_ms: 100,
             election_min_ms: 400,
             election_max_ms: ELECTION_MAX_MS,
             keep_entries: world.keep_entries,
-            feature_level: FeatureLevel::SUPPORTED,
-            metrics: Metrics::default(),
         }
     }
 }

@@ -8,8 +8,8 @@ use strongroom_domain::command::Command;
 use strongroom_domain::latest::Answer;
 use strongroom_node::raft::Committed;
 use strongroom_node::raft::consensus::decide::decide;
-use strongroom_node::raft::consensus::sequencer::{Draft, WriteError};
-use strongroom_node::raft::storage::log_store::{payload_of, position};
+use strongroom_replication::sequencer::{Draft, WriteError};
+use strongroom_replication::storage::log_store::{payload_of, position};
 use strongroom_store::format::Payload;
 use strongroom_values::ids::LogPosition;
 

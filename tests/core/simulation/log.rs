@@ -10,7 +10,7 @@ use openraft::AsyncRuntime as _;
 use openraft::OptionalSend;
 use openraft::alias::VoteOf;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use strongroom_node::raft::types::{LogId, Vote};
+use strongroom_replication::types::{LogId, Vote};
 
 use crate::disk::{Disk, Write};
 use crate::host::Life;

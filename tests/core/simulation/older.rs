@@ -15,7 +15,7 @@ use strongroom_domain::command::Action;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_node::raft::disk_loss::recovering::VotingState;
+use strongroom_replication::disk_loss::recovering::VotingState;
 use strongroom_store::digest::Digest;
 use strongroom_store::replaced::Replaced;
 use strongroom_values::ids::{NodeId, Role};

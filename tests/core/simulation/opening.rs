@@ -9,10 +9,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
-use strongroom_node::raft::disk_loss::fork;
-use strongroom_node::raft::storage::log_store::LogStore;
-use strongroom_node::raft::storage::{Storage, StorageOptions};
-use strongroom_node::raft::types::TypeConfig;
+use strongroom_replication::storage::log_store::LogStore;
+use strongroom_replication::storage::{Storage, StorageOptions};
+use strongroom_replication::types::TypeConfig;
 use strongroom_store::directory::DataDir;
 use strongroom_store::log::{Log, LogOptions};
 use strongroom_store::state_store::StateStoreOptions;
@@ -46,8 +45,8 @@ pub async fn open(
     let data = DataDir::open_or_create(dir)?;
     lay_down(&data.log(), kept).await?;
     WatermarkFile::open(&data.watermark_file())?.set(promised)?;
-    fork::set_aside(&data, &options()).await?;
-    let storage = Storage::open(&data, options()).await?;
+    strongroom_node::raft::set_aside(&data, &options()).await?;
+    let storage = strongroom_node::disk::open(&data, options()).await?;
     let content = read_back(&mut storage.log_store()).await?;
     Ok((data, storage, content))
 }

@@ -13,9 +13,9 @@ use openraft::AsyncRuntime as _;
 use openraft::OptionalSend;
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use strongroom_node::raft::storage::log_store::{payload_of, position};
-use strongroom_node::raft::storage::state_machine::StateMachine;
-use strongroom_node::raft::types::{LogId, TypeConfig};
+use strongroom_replication::storage::log_store::{payload_of, position};
+use strongroom_replication::storage::state_machine::StateMachine;
+use strongroom_replication::types::{LogId, TypeConfig};
 use strongroom_store::snapshot::SnapshotFile;
 
 use crate::host::Life;

@@ -1,4 +1,4 @@
-//! A node's handling of keys that the cluster has lost. It stands in for `raft::disk_loss::salvage`. The product still
+//! A node's handling of keys that the cluster has lost. It stands in for `raft::salvage`. The product still
 //! decides which old states exist ([`Replaced`]) and which of their keys are [`missing`].
 
 use std::io;
@@ -10,7 +10,7 @@ use strongroom_domain::apply::missing;
 use strongroom_domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_node::raft::disk_loss::recovering::VotingState;
+use strongroom_replication::disk_loss::recovering::VotingState;
 use strongroom_store::replaced::Replaced;
 use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
 use strongroom_values::sealed::package_bytes;

@@ -9,9 +9,9 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::EntryPayload;
 use openraft::{AsyncRuntime as _, ChangeMembers, Membership};
-use strongroom_node::raft::disk_loss::terms::move_to_term;
-use strongroom_node::raft::storage::log_store::log_id;
-use strongroom_node::raft::types::Member;
+use strongroom_replication::disk_loss::terms::move_to_term;
+use strongroom_replication::storage::log_store::log_id;
+use strongroom_replication::types::Member;
 use strongroom_values::ids::NodeId;
 
 use crate::host::DatabaseFate;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use openraft::AsyncRuntime as _;
 use openraft::raft::SnapshotResponse;
-use strongroom_node::raft::storage::log_store::log_id;
-use strongroom_node::raft::storage::state_machine::snapshot_of;
-use strongroom_node::raft::types::{Snapshot, Vote};
+use strongroom_replication::storage::log_store::log_id;
+use strongroom_replication::storage::state_machine::snapshot_of;
+use strongroom_replication::types::{Snapshot, Vote};
 use strongroom_values::ids::NodeId;
 
 use crate::runtime::SimRuntime;

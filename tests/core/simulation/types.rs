@@ -1,8 +1,8 @@
 //! The product's type parameters for openraft, with the simulated runtime. Votes, entries, log ids and snapshots have
-//! the same types as in `strongroom_node::raft::types`.
+//! the same types as in `strongroom_replication::types`.
 
 use openraft::impls::leader_id_std;
-use strongroom_node::raft::types::Member;
+use strongroom_replication::types::Member;
 use strongroom_store::decision::Decision;
 use strongroom_values::ids::NodeId;
 

@@ -15,8 +15,8 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime as _, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use strongroom_node::raft::disk_loss::terms::move_to_term;
-use strongroom_node::raft::types::{Member, Snapshot, Vote};
+use strongroom_replication::disk_loss::terms::move_to_term;
+use strongroom_replication::types::{Member, Snapshot, Vote};
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_values::ids::NodeId;
 

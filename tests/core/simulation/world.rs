@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use strongroom_node::raft::storage::log_store::log_id;
-use strongroom_node::raft::types::LogId;
+use strongroom_replication::storage::log_store::log_id;
+use strongroom_replication::types::LogId;
 use strongroom_store::watermark::LogWatermark;
 use strongroom_values::ids::{LogPosition, NodeId};
 use tempfile::TempDir;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::state::RowsExt as _;
-use strongroom_node::raft::storage::StorageOptions;
+use strongroom_replication::storage::StorageOptions;
 use strongroom_store::compaction::CompactionLimits;
 use strongroom_store::state_store::StateStoreOptions;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use strongroom_domain::command::Reply;
 use strongroom_domain::state::State as _;
 use strongroom_domain::testing::apply;
-use strongroom_node::raft::storage::{Storage, StorageOptions};
+use strongroom_replication::storage::StorageOptions;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::Payload;
@@ -60,7 +60,7 @@ async fn after_a_clean_close_the_database_has_the_whole_log() {
     assert!(witness.contains("\"clean\":true"), "{witness}");
     // Opened without openraft's start, which would apply the log again: the database alone has it all.
     let data = DataDir::open_or_create(dir.path()).unwrap();
-    let storage = Storage::open(&data, manual()).await.unwrap();
+    let storage = strongroom_node::disk::open(&data, manual()).await.unwrap();
     assert_eq!(storage.state_store.applied().position, storage.log.state().unwrap().last);
     assert_eq!(storage.state_store.applied_index(), 50);
     assert_eq!(storage.state_store.digest(), digest);

@@ -7,8 +7,8 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::disk::cut_off::{CutOff, FILES_MAX};
 use strongroom_node::disk::remains::Remains;
-use strongroom_node::raft::storage::log_store::log_id;
-use strongroom_node::raft::storage::state_machine::snapshot_of;
+use strongroom_replication::storage::log_store::log_id;
+use strongroom_replication::storage::state_machine::snapshot_of;
 use strongroom_store::directory::DataDir;
 use strongroom_values::ids::{KeyId, LogPosition, Role};
 

@@ -11,7 +11,7 @@ use strongroom_domain::reports::Bundle;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_node::disk::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
-use strongroom_node::raft::storage::StorageOptions;
+use strongroom_replication::storage::StorageOptions;
 use strongroom_store::StoreError;
 use strongroom_store::export::RowSink;
 use strongroom_store::format::{self};

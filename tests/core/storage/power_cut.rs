@@ -10,7 +10,7 @@ use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge}
 use strongroom_domain::command::{Action, Command};
 use strongroom_domain::state::growth::Grown;
 use strongroom_node::disk::journal::{Journal, JournalError};
-use strongroom_node::raft::storage::{Storage, StorageOptions};
+use strongroom_replication::storage::StorageOptions;
 use strongroom_store::directory::DataDir;
 use strongroom_store::log::{Log, LogOptions, StoredVote};
 use strongroom_testing::loop_disk::Disk;
@@ -152,7 +152,7 @@ async fn a_power_cut_during_a_large_flush_loses_nothing() {
         forget_boot(&root);
         if is_written {
             let data = DataDir::open_or_create(&root).unwrap();
-            let storage = Storage::open(&data, options()).await.unwrap();
+            let storage = strongroom_node::disk::open(&data, options()).await.unwrap();
             // The log is not applied yet: the run was finished from its file.
             assert_same(&storage, &expected);
         }

@@ -6,7 +6,7 @@ use strongroom_domain::keys::MachineKey;
 use strongroom_domain::machines::UserMachine;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::memory::Memory;
-use strongroom_node::raft::storage::StorageOptions;
+use strongroom_replication::storage::StorageOptions;
 
 use super::sample;
 use super::support::{Node, assert_same, crash_copy, small, undrained};

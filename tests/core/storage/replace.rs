@@ -3,8 +3,7 @@
 use std::fs;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-use strongroom_node::raft::disk_loss::fork;
-use strongroom_node::raft::storage::StorageOptions;
+use strongroom_replication::storage::StorageOptions;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::quarantine::{Cause, Quarantine, Stage};
@@ -184,7 +183,7 @@ async fn a_node_that_gives_way_to_another_history_always_starts_with_one_of_the_
         if steps >= 3 {
             note.set(Shortfall { is_forked: false, ..forked }).unwrap();
         }
-        fork::set_aside(&data, &manual()).await.unwrap();
+        strongroom_node::raft::set_aside(&data, &manual()).await.unwrap();
         assert!(!data.replacement().exists());
         assert_eq!(Replaced::all(&data).unwrap().is_empty(), steps == 0, "the old state is kept");
         drop(data);

@@ -40,7 +40,7 @@ async fn a_backup_under_load_restores_every_key_up_to_its_index() {
     assert!(before.len() >= 200 && !after.is_empty());
 
     lose_all(&mut test).await;
-    let lost_in = strongroom_node::raft::disk_loss::terms::term_of_the_clock();
+    let lost_in = strongroom_replication::disk_loss::terms::term_of_the_clock();
     let restored = done(&test, RESTORE);
     assert_ne!(restored["cluster"], backup["cluster"]);
     let start = restored["next"][0].as_str().expect("a step");

@@ -4,8 +4,8 @@ use strongroom_config::Config;
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_node::raft::storage::{Storage, StorageOptions};
 use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
+use strongroom_replication::storage::{Storage, StorageOptions};
 use strongroom_store::directory::DataDir;
 use strongroom_values::ids::{KeyId, NodeId};
 use strongroom_values::secret::Secret;
@@ -26,7 +26,8 @@ impl Disk {
         let config = Config::load(&config).expect("a configuration");
         let data = test.cluster.layout().node(node).expect("a node").data_path();
         let data = DataDir::open_or_create(data).expect("the node is stopped");
-        let storage = Storage::open(&data, StorageOptions::default()).await.expect("its storage opens");
+        let storage =
+            strongroom_node::disk::open(&data, StorageOptions::default()).await.expect("its storage opens");
         storage.replay_committed().await.expect("what is committed applies");
         Self { storage, key: NodeKey::load(&config.identity.node_key).expect("its key") }
     }

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use strongroom_config::Config;
-use strongroom_node::raft::network::peers::Peers;
-use strongroom_node::raft::types::Member;
 use strongroom_node::seal::NodeKey;
 use strongroom_node::server::{credential, load_tls};
 use strongroom_protocol::proto::peer::{DescribeRequest, ReadIndexRequest};
 use strongroom_protocol::tls::ca::is_root_certificate;
 use strongroom_protocol::tls::{CertificateFacts, ExpectedPeer};
+use strongroom_replication::network::peers::Peers;
+use strongroom_replication::types::Member;
 
 use super::authority::{YEAR_SECONDS, wait_until};
 use super::host::{Host, done, printed, text};

@@ -183,8 +183,8 @@ fn members_text(members: &[MemberReport<'_>]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_node::raft::Member;
     use strongroom_node::raft::recovery::{Allowed, KnownMembership, SurveyedMember};
-    use strongroom_node::raft::types::Member;
     use strongroom_store::recovery::RecoveryNote;
     use strongroom_values::ids::LogPosition;
     use uuid::Uuid;

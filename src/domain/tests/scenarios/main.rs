@@ -1,6 +1,6 @@
 //! Long stories about who gets which key, a simulated company, and properties of random commands. See README.md.
 //!
-//! These tests apply millions of commands. As a program of their own they use the rules as CI has optimised them.
+//! As a program of their own, these tests use the rules as CI has optimised them.
 #![allow(clippy::unwrap_used, reason = "a failure in a helper is a failure of its test")]
 
 mod access;

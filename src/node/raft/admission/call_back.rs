@@ -25,12 +25,12 @@ use strongroom_util::mutex::lock;
 use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::duties::report;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::membership::Membership;
 use crate::raft::membership::plan::is_quorum;
-use crate::raft::network::peers::{describe, process};
+use strongroom_duties::report;
+use strongroom_replication::network::peers::{describe, process};
 
 /// Longest wait for an answer at the caller's address.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(1);

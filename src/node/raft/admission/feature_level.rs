@@ -17,11 +17,11 @@ use strongroom_protocol::proto::NodeStatus;
 use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, timeout_at};
 
-use crate::duties::{Failure, report};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
-use crate::raft::network::peers::describe;
 use crate::raft::{StopReason, unexpected};
+use strongroom_duties::{Failure, report};
+use strongroom_replication::network::peers::describe;
 
 /// Between two rounds in which the leader asks the members.
 const CHECK_EVERY: Duration = Duration::from_secs(2);

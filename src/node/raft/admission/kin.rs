@@ -26,12 +26,12 @@ use strongroom_values::tally::DAY_MS;
 use tokio::time::{Instant, timeout};
 use tonic::Code;
 
-use crate::duties::Schedule;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
-use crate::raft::network::peers::{PeerClient, describe};
 use crate::raft::now;
 use crate::seal::is_recipient;
+use strongroom_duties::Schedule;
+use strongroom_replication::network::peers::{PeerClient, describe};
 
 /// Longest that one call takes: with its handshake, three round trips between distant sites. Four of them may delay the start of a node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);

@@ -22,10 +22,10 @@ use strongroom_values::ids::NodeId;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::duties::{Next, Schedule};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
-use crate::raft::network::peers::describe;
+use strongroom_duties::{Next, Schedule};
+use strongroom_replication::network::peers::describe;
 
 /// Longest that one round of questions takes. It delays the start of a node whose peers do not answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);

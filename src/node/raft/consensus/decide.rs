@@ -36,7 +36,9 @@ pub fn decide(
         match answer {
             Ok(answer) if bytes <= DECISION_MAX_BYTES => answers.push(answer),
             _ if !answers.is_empty() => return decide(view, position, &commands[..answers.len()]),
-            Ok(_) => return Ok((Transaction::over(view.clone()).into_decision(), vec![too_large(bytes)])),
+            Ok(_) => {
+                return Ok((Decision::empty(view.position().unwrap_or_default()), vec![too_large(bytes)]));
+            }
             Err(error) => return Err(error),
         }
         if bytes >= ENTRY_FULL_BYTES {

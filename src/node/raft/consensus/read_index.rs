@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use super::forwarding::refused_or;
 use super::leader::{Attempt, READ_TIMEOUT};
 use super::{Consensus, fatal};
-use crate::duties::{Duties, Failure, report};
 use crate::raft::error::NodeError;
+use strongroom_duties::{Duties, Failure, report};
 
 /// Most readers that wait for one confirmation. Beyond it, readers are told to try again.
 pub const READERS_MAX: usize = 4_096;
@@ -102,7 +102,7 @@ impl Consensus {
 
     async fn confirm_leadership(&self) -> Result<u64, NodeError> {
         // Not by the lease: a paused clock would extend it, and `disk_loss::terms` overrides it.
-        match self.core.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
+        match self.raft().get_read_log_id(ReadPolicy::ReadIndex).await {
             Ok((read, _)) => Ok(read.index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
                 Err(NodeError::NotLeader(to.leader_id))

@@ -9,11 +9,11 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::metrics::StateWork;
 use strongroom_store::view::View;
-use strongroom_values::ids::{ClusterId, LogPosition, NodeId};
+use strongroom_values::ids::{ClusterId, NodeId};
 
 use super::{Consensus, NodeOptions};
 use crate::raft::error::NodeError;
-use crate::raft::storage::blocking::run_blocking;
+use strongroom_replication::storage::blocking::run_blocking;
 
 /// Longest a reader waits for this replica to apply the index it needs.
 pub const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -24,17 +24,17 @@ impl Consensus {
     /// # Errors
     /// [`NodeError::Store`] if it cannot be read.
     pub fn view(&self) -> Result<View, NodeError> {
-        Ok(self.core.storage.state_store.view()?)
+        Ok(self.storage().state_store.view()?)
     }
 
     /// The reads and writes of the replica so far.
     pub(crate) fn work(&self) -> &StateWork {
-        self.core.storage.state_store.work()
+        self.storage().state_store.work()
     }
 
     /// See [`StateStore::take_changes`](strongroom_store::state_store::StateStore::take_changes).
     pub(crate) fn take_changes(&self) -> Result<(ChangedRows, View), NodeError> {
-        let (changed, view) = self.core.storage.state_store.take_changes()?;
+        let (changed, view) = self.storage().state_store.take_changes()?;
         Ok((changed.listed().map(ChangedRows::of).unwrap_or_default(), view))
     }
 
@@ -47,7 +47,7 @@ impl Consensus {
         &self,
         read: impl FnOnce(&Self) -> Result<T, NodeError> + Send + 'static,
     ) -> Result<T, NodeError> {
-        let (consensus, storage) = (self.clone(), &self.core.storage);
+        let (consensus, storage) = (self.clone(), self.storage());
         let read = move || read(&consensus);
         let read = if storage.state_store.reads_at_once() {
             storage.blocking.run(read).await
@@ -65,19 +65,9 @@ impl Consensus {
         if self.applied() >= index {
             return Ok(());
         }
-        let wait = self.core.raft.wait(Some(APPLY_TIMEOUT));
+        let wait = self.raft().wait(Some(APPLY_TIMEOUT));
         let waited = wait.applied_index_at_least(Some(index), "reading").await;
         waited.map(drop).map_err(|_| NodeError::Behind { applied: self.applied(), wanted: index })
-    }
-
-    /// Index of the last applied entry; 0 before the first.
-    pub fn applied(&self) -> u64 {
-        self.core.storage.state_store.applied_index()
-    }
-
-    /// Position of the last applied entry.
-    pub fn applied_position(&self) -> LogPosition {
-        self.core.storage.state_store.applied().position.unwrap_or_default()
     }
 
     /// The cluster in this node's replica; `None` if there is none yet.
@@ -86,13 +76,13 @@ impl Consensus {
     /// [`NodeError::State`] if the replica cannot be read.
     pub fn cluster(&self) -> Result<Option<ClusterRecord>, NodeError> {
         let view = self.view()?;
-        bind(&view, &self.core.options, &self.core.cluster)?;
+        bind(&view, &self.core.options, self.own_cluster())?;
         Ok(lookup::cluster(&view)?)
     }
 
     /// The id of this node's cluster. `None` until [`Consensus::cluster`] has found it.
     pub(in crate::raft) fn cluster_id(&self) -> Option<ClusterId> {
-        self.core.cluster.get().copied()
+        self.own_cluster().get().copied()
     }
 
     /// The feature level of the cluster, according to this replica.

@@ -9,10 +9,10 @@ use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::reports::lookup;
 use tokio::time::{Instant, sleep};
 
-use crate::duties::Schedule;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{now, on_own_thread, unexpected};
+use strongroom_duties::Schedule;
 
 /// Between two checks whether anything is due.
 const CHECK_EVERY: Duration = Duration::from_secs(2);

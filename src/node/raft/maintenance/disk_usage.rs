@@ -13,12 +13,12 @@ use strongroom_store::state_store::StateStoreStats;
 use strongroom_store::{StoreError, reserve};
 use tokio::time::Instant;
 
-use crate::duties::{Failure, Schedule};
 use crate::raft::admission::disk_space::RESERVE_BYTES;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
-use crate::raft::storage::Storage;
+use strongroom_duties::{Failure, Schedule};
+use strongroom_replication::storage::Storage;
 
 /// Between two measurements.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);

@@ -51,19 +51,19 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::clock_check::{ClockCheck, commands_wait};
-use super::digest_vote::{Agreement, DigestVerdict};
 use super::disk_usage::UsageMeter;
 use super::progress::StallDetector;
 use super::repair::RepairTask;
 pub use super::voter_comparison::ABOUT_MAX;
 pub(crate) use super::voter_comparison::READINESS_TIMEOUT;
 use super::voter_comparison::VoterComparison;
-use crate::duties::{Failure, report};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::membership::Membership;
-use crate::raft::storage::HeldLog;
 use crate::raft::{StopReason, every};
+use strongroom_duties::{Failure, report};
+use strongroom_replication::digest_vote::{Agreement, DigestVerdict};
+use strongroom_replication::storage::HeldLog;
 
 /// Between two comparisons. Each costs a short request to every voter.
 pub const COMPARE_EVERY: Duration = Duration::from_secs(2);

@@ -18,13 +18,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::digest_vote::Agreement;
 use super::divergence::Divergence;
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::error::NodeError;
-use crate::raft::network::fetch::transfer_limit;
-use crate::raft::network::{OfferHeader, PeerError, file_chunks};
-use crate::raft::storage::Storage;
+use strongroom_replication::digest_vote::Agreement;
+use strongroom_replication::network::fetch::transfer_limit;
+use strongroom_replication::network::{OfferHeader, PeerError, file_chunks};
+use strongroom_replication::storage::Storage;
 
 /// Most snapshots that are sent at the same time. Further nodes are told to ask another node, or
 /// to ask again later.

@@ -18,10 +18,10 @@ use strongroom_domain::reports::lookup;
 use strongroom_values::ids::{KeyId, Timestamp};
 use tokio::time::Instant;
 
-use crate::duties::{Failure, Next};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{now, on_own_thread};
+use strongroom_duties::{Failure, Next};
 
 /// Keys opened in one step.
 const STEP_KEYS: usize = 64;

@@ -5,14 +5,15 @@
 //! | `audit_expiry` | deletes audit records that are older than the policy keeps them |
 //! | `clock_check` | hands over the leadership if this node's clock is wrong |
 //! | [`degraded_reveals`] | decides reveals without a quorum, and records them later |
-//! | `voter_comparison`, [`digest_vote`], [`divergence`], `repair` | compare the replicas, and repair one that is wrong |
+//! | `voter_comparison`, [`divergence`], `repair` | compare the replicas, and repair one that is wrong |
 //! | [`disk_usage`] | measures the disk and memory that this node uses, and keeps disk space in reserve |
 //! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one |
 //! | `handover` | brings the keys and reveals of a replaced cluster to its successor |
 //! | `index_secrets` | indexes the secrets and the released names that older versions stored |
 //! | `join_machines` | joins machines that older releases stored under several names |
 //! | [`key_check`] | opens every stored key every few hours |
-//! | `log_trimming` | takes snapshots and purges the log, by its size and after an erasure |
+//! | `log_erasure` | cuts the log after an erasure |
+//! | `member_list` | keeps the addresses of the members in a file |
 //! | `progress` | finds voters that no longer catch up |
 //! | [`reports`] | copies the replica for reports, without holding up writes |
 //! | `rescue` | starts a node without a usable state, by fetching that of another member |
@@ -21,7 +22,6 @@
 mod audit_expiry;
 mod clock_check;
 pub mod degraded_reveals;
-pub mod digest_vote;
 pub mod disk_usage;
 pub mod divergence;
 pub mod fetch_snapshot;
@@ -29,7 +29,8 @@ mod handover;
 mod index_secrets;
 mod join_machines;
 pub mod key_check;
-mod log_trimming;
+mod log_erasure;
+mod member_list;
 mod progress;
 mod repair;
 pub mod reports;
@@ -52,10 +53,9 @@ use self::reports::Reports;
 use self::reseal::Resealing;
 use super::admission::{call_back, feature_level, kin, removed};
 use super::consensus::Consensus;
-use super::disk_loss::member_list;
-use super::disk_loss::salvage::Salvager;
 use super::error::NodeError;
 use super::membership::Membership;
+use super::salvage::Salvager;
 
 /// The duties of one node. They end when the node stops or this is dropped.
 pub struct Maintenance {
@@ -96,16 +96,14 @@ impl MaintenanceFiles {
 impl Maintenance {
     pub(super) fn start(consensus: &Consensus, membership: &Membership, files: MaintenanceFiles) -> Self {
         let duties = consensus.duties();
-        duties.start("log-trimming", log_trimming::trim_log(consensus.clone()));
-        duties.start("readmission", consensus.clone().regain_vote());
-        duties.start("other-history", consensus.clone().reunite());
+        consensus.start_duties();
         duties.start("member-list", member_list::watch(consensus.clone()));
         duties.start("removal-check", removed::watch(consensus.clone()));
         duties.start("related-clusters", kin::watch(consensus.clone()));
         duties.start("handover", handover::watch(consensus.clone(), files.journal.clone()));
         duties.start("call-back", call_back::watch(consensus.clone(), membership.clone()));
         duties.start("feature-level", feature_level::watch(consensus.clone()));
-        duties.start_optional("log-erasure", consensus, log_trimming::cut_erased);
+        duties.start_optional("log-erasure", consensus, log_erasure::cut_erased);
         duties.start_optional("audit-expiry", consensus, audit_expiry::watch);
         duties.start_optional("join-machines", consensus, join_machines::watch);
         duties.start_optional("index-secrets", consensus, index_secrets::watch);
@@ -122,7 +120,7 @@ impl Maintenance {
             snapshots: SnapshotOffers::new(consensus, &divergence),
             disk_usage,
             divergence,
-            _stop: consensus.stopping().drop_guard(),
+            _stop: consensus.stopping().clone().drop_guard(),
         }
     }
 }

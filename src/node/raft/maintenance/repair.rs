@@ -18,9 +18,9 @@ use tokio_util::task::AbortOnDropHandle;
 use super::divergence::Divergence;
 use crate::raft::consensus::fatal;
 use crate::raft::error::NodeError;
-use crate::raft::network::PeerError;
-use crate::raft::network::fetch::fetch;
-use crate::raft::storage::state_machine::StateMachine;
+use strongroom_replication::network::PeerError;
+use strongroom_replication::network::fetch::fetch;
+use strongroom_replication::storage::state_machine::StateMachine;
 
 /// The pause after the first repair. It doubles with each further one, up to [`REPAIR_PAUSE_MAX`].
 const REPAIR_PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -110,7 +110,7 @@ impl Divergence {
             tracing::info!(node = id, "fetching the state of another node");
             outcome = match fetch(peer, storage.state_store.snapshots(), min_index).await {
                 Ok(file) => self.replace_state(file).await,
-                Err(error) => Err(error),
+                Err(error) => Err(error.into()),
             };
             match &outcome {
                 Ok(_) => break,
@@ -197,7 +197,7 @@ mod tests {
     async fn a_panic_in_a_repair_is_one_of_its_duty() {
         let mut repair = RepairTask::new();
         repair.start(async { panic!("in the repair") });
-        let duties = crate::duties::Duties::default();
+        let duties = strongroom_duties::Duties::default();
         duties.run("comparison", async { drop(repair.finished().await) }).await;
         assert_eq!(tokio::time::timeout(SOON, duties.panicked()).await.unwrap(), "comparison");
     }

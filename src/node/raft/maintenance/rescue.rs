@@ -14,13 +14,14 @@ use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, sleep};
 
-use crate::raft::disk_loss::fork;
-use crate::raft::disk_loss::member_list::MemberList;
 use crate::raft::error::NodeError;
-use crate::raft::network::PeerError;
-use crate::raft::network::fetch::fetch;
-use crate::raft::network::peers::Peers;
-use crate::raft::storage::{Storage, StorageOptions};
+use strongroom_replication::disk_loss::member_list::MemberList;
+use strongroom_replication::network::PeerError;
+use strongroom_replication::network::fetch::fetch;
+use strongroom_replication::network::peers::Peers;
+use strongroom_replication::storage::{Storage, StorageOptions};
+use strongroom_store::replaced;
+use strongroom_store::watermark::{RecoveringNote, Shortfall};
 
 /// How long a node asks the other members before it stops with an error. Its service manager then
 /// starts it again.
@@ -39,8 +40,8 @@ pub async fn open_storage(
     options: StorageOptions,
     tls: &Tls,
 ) -> Result<Storage, NodeError> {
-    fork::set_aside(directory, &options).await?;
-    let lost = match Storage::open(directory, options.clone()).await {
+    set_aside(directory, &options).await?;
+    let lost = match crate::disk::open(directory, options.clone()).await {
         Err(lost @ StoreError::Unrecoverable { .. }) => lost,
         opened => return Ok(opened?),
     };
@@ -52,7 +53,7 @@ pub async fn open_storage(
         return Err(lost.into());
     };
     fetch_state(id, directory, list, tls, min_index).await?;
-    Ok(Storage::open(directory, options).await?)
+    Ok(crate::disk::open(directory, options).await?)
 }
 
 /// Fetches the state of any other member as the newest snapshot of this node. It must cover `min_index`.
@@ -86,7 +87,7 @@ async fn fetch_state(
                         error = strongroom_util::error::chain(&error),
                         "cannot fetch the state of this member"
                     );
-                    last = error;
+                    last = error.into();
                 }
             }
         }
@@ -95,4 +96,30 @@ async fn fetch_state(
         }
         sleep(FETCH_EVERY).await;
     }
+}
+
+/// Sets the state in `directory` aside and puts its replacement in its place, if the last run of the node gave way to
+/// another history.
+///
+/// # Errors
+/// As [`Storage::open`]; [`StoreError::Io`].
+pub async fn set_aside(directory: &DataDir, options: &StorageOptions) -> Result<(), StoreError> {
+    let note = RecoveringNote::open(&directory.recovering_note())?;
+    if let Some(forked) = note.current().filter(|shortfall| shortfall.is_forked) {
+        let storage = crate::disk::open(directory, options.clone()).await?;
+        // If this fails, the log stays: it may have entries that no other node has.
+        let replayed = storage.replay_all().await;
+        let closed = storage.close().await;
+        let other_history = storage.other_history.clone();
+        drop(storage);
+        replayed.and(closed)?;
+        replaced::begin_anew(directory)?;
+        other_history.lift()?;
+        tracing::warn!(
+            "the state of this node is set aside: the keys in it that the cluster lacks will be returned"
+        );
+        // Before the replacement moves in: after a crash, it would otherwise be set aside too.
+        note.set(Shortfall { is_forked: false, ..forked })?;
+    }
+    replaced::take_replacement(directory)
 }

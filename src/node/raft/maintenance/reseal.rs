@@ -37,11 +37,11 @@ use strongroom_values::ids::{Identity, KeyId, RequestId};
 use strongroom_values::refusal::Refusal;
 use tokio::time::{Instant, sleep};
 
-use crate::duties::Next;
 use crate::raft::consensus::{AuthorityChange, Consensus, KeyringChange};
 use crate::raft::error::NodeError;
 use crate::raft::{now, on_own_thread, unexpected};
 use crate::seal::{Keyring, Resealed, SealError};
+use strongroom_duties::Next;
 
 /// Shortest pause between two checks whether there is anything to seal again.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);

@@ -14,11 +14,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use uuid::Uuid;
 
-use super::log_trimming::cut_erased_once;
-use crate::duties::Next;
-use crate::raft::storage::ErasureStep;
+use super::log_erasure::cut_erased_once;
 use crate::raft::{Node, on_own_thread};
 use crate::server::in_process::{Fixture, add, until};
+use strongroom_duties::Next;
+use strongroom_replication::storage::ErasureStep;
 
 const DUTY: &str = "member-list";
 

@@ -10,11 +10,11 @@ use strongroom_store::digest::{Digest, DigestValue, MILESTONES_MAX};
 use strongroom_values::ids::{LogPosition, NodeId, Timestamp};
 use tokio::time::{Instant, timeout};
 
-use super::digest_vote::{
-    DigestVerdict, DigestsByIndex, compare_digests, digests_by_index, voters_in_majority,
-};
 use super::divergence::Divergence;
 use crate::raft::admission::clock_skew::{ClockReading, Skew, next_skew};
+use strongroom_replication::digest_vote::{
+    DigestVerdict, DigestsByIndex, compare_digests, digests_by_index, voters_in_majority,
+};
 
 /// Longest wait for the answer of a voter.
 const DIGESTS_TIMEOUT: Duration = Duration::from_secs(1);

@@ -16,11 +16,11 @@ use tonic::Code;
 
 use super::Membership;
 use super::moves::PROBE_TIMEOUT;
-use crate::duties::{Failure, Next, Schedule};
 use crate::raft::admission::call_back::MemberCall;
 use crate::raft::error::NodeError;
-use crate::raft::network::peers::process;
-use crate::raft::types::Member;
+use strongroom_duties::{Failure, Next, Schedule};
+use strongroom_replication::network::peers::process;
+use strongroom_replication::types::Member;
 
 /// Between two rounds.
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);

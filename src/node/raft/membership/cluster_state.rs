@@ -12,7 +12,7 @@ use super::Membership;
 use super::candidate::NodeRegister;
 use super::plan::{ClusterState, MemberHealth, MemberIds};
 use crate::raft::admission::feature_level::supported_by;
-use crate::raft::network::peers::describe;
+use strongroom_replication::network::peers::describe;
 
 /// Longest a member may take to answer.
 const REACH_TIMEOUT: Duration = Duration::from_secs(2);

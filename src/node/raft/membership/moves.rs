@@ -24,13 +24,13 @@ use tonic::Code;
 
 use super::Membership;
 use super::refused::Refused;
-use crate::duties::Failure;
 use crate::raft::admission::call_back::MemberCall;
-use crate::raft::disk_loss::member_list::listed_members;
 use crate::raft::error::NodeError;
-use crate::raft::network::peers::describe;
-use crate::raft::types::Member;
 use crate::raft::unexpected;
+use strongroom_duties::Failure;
+use strongroom_replication::disk_loss::member_list::listed_members;
+use strongroom_replication::network::peers::describe;
+use strongroom_replication::types::Member;
 
 /// Longest wait for an answer at one address. It is generous, because a busy original must not be taken for a dead one.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

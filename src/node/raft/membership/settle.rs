@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep};
 use super::plan::{ResolvedChange, plan};
 use super::refused::Refused;
 use super::{Membership, SETTLE_TIMEOUT};
-use crate::duties::Next;
 use crate::raft::error::NodeError;
+use strongroom_duties::Next;
 
 /// Shortest pause between two checks for interrupted changes.
 const CHECK_PAUSE: Duration = Duration::from_millis(500);

@@ -9,12 +9,12 @@ use strongroom_values::ids::NodeId;
 use tokio::time::timeout;
 
 use super::super::error::NodeError;
-use super::super::types::{Member, Raft, TypeConfig};
 use super::candidate::Candidate;
 use super::plan::{ResolvedChange, plan};
 use super::refused::{REPEAT_HINT, Refused};
 use super::{ChangeContext, Membership, PreparedChange, report_step};
 use crate::raft::consensus::fatal;
+use strongroom_replication::types::{Member, Raft, TypeConfig};
 
 /// Longest a configuration change waits for a majority. It may still be committed later.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);

@@ -8,7 +8,7 @@ use strongroom_values::ids::NodeId;
 
 use super::{KnownMembership, Survivor, known_membership};
 use crate::raft::error::NodeError;
-use crate::raft::storage::log_store::decode_membership;
+use strongroom_replication::storage::log_store::decode_membership;
 
 impl Survivor {
     /// Describes what is readable of the node `id`. It counts as recovering: it cannot start, so it is part

@@ -12,7 +12,7 @@
 mod damaged;
 mod survey;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +29,6 @@ use strongroom_protocol::tls::ExpectedPeer;
 use strongroom_store::StoreError;
 use strongroom_store::format::Payload;
 use strongroom_store::log::StoredVote;
-use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::{ClusterId, LogPosition, NodeId, Timestamp};
 use uuid::Uuid;
 
@@ -37,14 +36,13 @@ pub use self::survey::{Allowed, KnownMembership, Loss, Objection, Survey, Survey
 use super::admission::feature_level;
 use super::consensus::Consensus;
 use super::consensus::decide::decide;
-use super::disk_loss::terms::term_of_the_clock;
 use super::error::NodeError;
-use super::network::peers::{Peers, describe_at};
-use super::storage::Storage;
-use super::storage::log_store::{READ_MAX_BYTES, decode_membership, encode_membership};
-use super::types::Member;
 use super::{on_own_thread, unexpected};
 use crate::seal::{Keyring, NodeKey, OfflineIdentity, SealError};
+use strongroom_replication::disk_loss::terms::term_of_the_clock;
+use strongroom_replication::network::peers::{Peers, describe_at};
+use strongroom_replication::storage::{Storage, sole_voter};
+use strongroom_replication::types::Member;
 
 /// Longest a member may take to answer before it counts as lost.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -141,174 +139,82 @@ fn known_membership(membership: &Membership<NodeId, Member>) -> KnownMembership 
     }
 }
 
-impl Storage {
-    /// Applies the entries that are known to be committed, as every start does, so that the state can be
-    /// read without starting the node.
-    ///
-    /// # Errors
-    /// As [`StateStore::apply`](strongroom_store::state_store::StateStore::apply), or if the log cannot be read.
-    pub async fn replay_committed(&self) -> Result<(), StoreError> {
-        self.replay(self.log.committed().map_err(StoreError::Log)?).await
-    }
-
-    /// Applies all entries of the log, for a state that was set aside.
-    ///
-    /// # Errors
-    /// As [`Storage::replay_committed`].
-    pub(super) async fn replay_all(&self) -> Result<(), StoreError> {
-        self.replay(self.log.state().map_err(StoreError::Log)?.last).await
-    }
-
-    async fn replay(&self, upto: Option<LogPosition>) -> Result<(), StoreError> {
-        let end = upto.map_or(0, |position| position.index + 1);
-        let next = self.state_store.applied().position.map_or(0, |position| position.index + 1);
-        let Self { log, state_store, .. } = self.clone();
-        let apply = move || {
-            log.entries(next, end, READ_MAX_BYTES).try_for_each(|entry| {
-                let (position, record) = entry.map_err(StoreError::Log)?;
-                state_store.apply(position, Payload::of_entry(position, &record)?)
-            })
-        };
-        spawn_blocking(apply).await.map_err(|panic| StoreError::Stopped(panic.to_string()))?
-    }
-
-    /// Describes this storage. `storage` is the identity of its data directory.
-    ///
-    /// # Errors
-    /// [`NodeError::Store`], [`NodeError::State`] if it cannot be read.
-    pub async fn survivor(&self, storage: Uuid) -> Result<Survivor, NodeError> {
-        let log = self.log.state().map_err(StoreError::Log)?;
-        let cluster = lookup::cluster(&self.state_store.view()?)?.map(|cluster| cluster.id);
-        let applied = self.state_store.applied().position;
-        Ok(Survivor {
-            storage,
-            cluster,
-            last: log.last.max(applied).unwrap_or_default(),
-            committed: log.committed.max(applied).map_or(0, |position| position.index),
-            applied: applied.map_or(0, |position| position.index),
-            last_write: lookup::heads(&self.state_store.view()?).ok().map(|heads| heads.last_stamp),
-            leader: None,
-            quorum_age_ms: None,
-            unfit: self.quarantine.current().map(|why| why.to_string()),
-            can_rebuild: self.state_store.snapshots().newest().and_then(|file| file.position()) >= log.purged,
-            in_doubt: self.doubt.current().is_some() || self.other_history.current().is_some(),
-            membership: self.last_membership().await?,
-        })
-    }
-
-    /// The last membership in the log, or the applied one if the rest of the log contains none.
-    async fn last_membership(&self) -> Result<KnownMembership, StoreError> {
-        let applied = self.state_store.applied();
-        let mut membership = applied.membership.map(|(_, bytes)| bytes);
-        let mut next = applied.position.map_or(0, |position| position.index + 1);
-        loop {
-            let batch = self.log.read(next, u64::MAX, READ_MAX_BYTES).await.map_err(StoreError::Log)?;
-            let Some((last, _)) = batch.last() else { break };
-            next = last.index + 1;
-            for (_, record) in &batch {
-                if let Ok(Payload::Membership(bytes)) = Payload::decode(record) {
-                    membership = Some(bytes.to_vec());
-                }
-            }
-        }
-        match membership {
-            Some(bytes) => Ok(known_membership(&decode_membership(&bytes).map_err(StoreError::Log)?)),
-            None => Ok(KnownMembership::default()),
-        }
-    }
-
-    /// The position for [`Storage::append_sole_voter`]: after the last entry, in a
-    /// term that this node has never seen.
-    ///
-    /// # Errors
-    /// [`StoreError::Log`].
-    pub fn next_position(&self) -> Result<LogPosition, StoreError> {
-        let last = self.log.state().map_err(StoreError::Log)?.last.max(self.state_store.applied().position);
-        let vote = self.log.vote().map_err(StoreError::Log)?.map_or(0, |vote| vote.term);
-        let last = last.unwrap_or_default();
-        Ok(LogPosition { term: vote.max(last.term) + 1, index: last.index + 1 })
-    }
-
-    /// Makes this node the only voter, by an entry at `position`. The entry is durable when
-    /// this function returns. Earlier entries stay and are committed with it, because some of
-    /// them may have been acknowledged.
-    ///
-    /// # Errors
-    /// [`StoreError::Log`] if a write failed. The entry may be in the log all the same.
-    pub async fn append_sole_voter(
-        &self,
-        position: LogPosition,
-        id: NodeId,
-        member: Member,
-    ) -> Result<(), StoreError> {
-        // The vote is saved first. It keeps this node from voting for anyone else in the same term.
-        let vote = StoredVote { term: position.term, committed: false, node: id };
-        self.log.save_vote(vote).await.map_err(StoreError::Log)?;
-        let record = Payload::Membership(sole_voter(id, member)?.into()).encode();
-        self.log.append(vec![(position, record)], drop).await.map_err(StoreError::Log)?;
-        self.log.sync().await.map_err(StoreError::Log)
-    }
-
-    /// Starts a new history on a restored state with an empty log: applies `commands`, and makes this node the
-    /// only voter. The result is saved as a snapshot and not in the log, so that a node that joins never sees
-    /// the old members, one of which may have had its id.
-    ///
-    /// # Errors
-    /// [`NodeError::Refused`] if a command is refused; [`NodeError::Store`].
-    pub async fn begin_history(
-        &self,
-        id: NodeId,
-        member: Member,
-        commands: &[Command],
-    ) -> Result<(), NodeError> {
-        // Salvaged keys keep their positions, and must count as older than every new key. So the term is beyond
-        // any that the old cluster has reached since the backup.
-        let next = self.next_position()?;
-        let first = LogPosition { term: next.term.max(term_of_the_clock()), ..next };
-        let (state_store, membership) = (self.state_store.clone(), sole_voter(id, member)?);
-        let commands = commands.to_vec();
-        on_own_thread(move || {
-            state_store.apply(first, Payload::Membership(membership.into()))?;
-            let mut rest = &commands[..];
-            while !rest.is_empty() {
-                let position = LogPosition { index: state_store.applied_index() + 1, ..first };
-                let (decision, answers) = decide(&state_store.view()?, position, rest)?;
-                rest = &rest[answers.len()..];
-                let mut replies = answers.into_iter().map(|answer| answer.reply);
-                if let Some(refused) = replies.find(|reply| matches!(reply, Reply::Refused(_))) {
-                    return Err(unexpected(refused));
-                }
-                state_store.apply(position, Payload::Decision(decision))?;
-            }
-            Ok(())
-        })
-        .await?;
-        self.log
-            .save_vote(StoredVote { term: first.term, committed: false, node: id })
-            .await
-            .map_err(StoreError::Log)?;
-        Ok(self.reconcile().await?)
-    }
-
-    /// Creates the keyring of the new history, to check in advance that this is possible.
-    ///
-    /// # Errors
-    /// As [`Consensus::recover_cluster`].
-    pub fn rotated_keyring(&self, key: &NodeKey) -> Result<KeyringRecord, NodeError> {
-        let view = self.state_store.view()?;
-        let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
-        let keyring = Keyring::open(&record.age_file, key)?.rotated()?;
-        let recipients = [vec![key.recipient()], OfflineRecipients::in_use(&view)?].concat();
-        Ok(next_keyring(&keyring, &record, &recipients)?.0)
-    }
+/// Describes the `opened` storage. `storage` is the identity of its data directory.
+///
+/// # Errors
+/// [`NodeError::Store`], [`NodeError::State`] if it cannot be read.
+pub async fn survivor(opened: &Storage, storage: Uuid) -> Result<Survivor, NodeError> {
+    let log = opened.log.state().map_err(StoreError::Log)?;
+    let cluster = lookup::cluster(&opened.state_store.view()?)?.map(|cluster| cluster.id);
+    let applied = opened.state_store.applied().position;
+    Ok(Survivor {
+        storage,
+        cluster,
+        last: log.last.max(applied).unwrap_or_default(),
+        committed: log.committed.max(applied).map_or(0, |position| position.index),
+        applied: applied.map_or(0, |position| position.index),
+        last_write: lookup::heads(&opened.state_store.view()?).ok().map(|heads| heads.last_stamp),
+        leader: None,
+        quorum_age_ms: None,
+        unfit: opened.quarantine.current().map(|why| why.to_string()),
+        can_rebuild: opened.state_store.snapshots().newest().and_then(|file| file.position()) >= log.purged,
+        in_doubt: opened.doubt.current().is_some() || opened.other_history.current().is_some(),
+        membership: opened.last_membership().await?.as_ref().map(known_membership).unwrap_or_default(),
+    })
 }
 
-/// The encoded membership of one node alone.
-fn sole_voter(id: NodeId, member: Member) -> Result<Vec<u8>, StoreError> {
-    let membership = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)]));
-    Ok(encode_membership(
-        &membership.map_err(|error| StoreError::Log(std::io::Error::other(error.to_string())))?,
-    ))
+/// Starts a new history on a restored state with an empty log: applies `commands`, and makes this node the
+/// only voter. The result is saved as a snapshot and not in the log, so that a node that joins never sees
+/// the old members, one of which may have had its id.
+///
+/// # Errors
+/// [`NodeError::Refused`] if a command is refused; [`NodeError::Store`].
+pub async fn begin_history(
+    opened: &Storage,
+    id: NodeId,
+    member: Member,
+    commands: &[Command],
+) -> Result<(), NodeError> {
+    // Salvaged keys keep their positions, and must count as older than every new key. So the term is beyond
+    // any that the old cluster has reached since the backup.
+    let next = opened.next_position()?;
+    let first = LogPosition { term: next.term.max(term_of_the_clock()), ..next };
+    let (state_store, membership) = (opened.state_store.clone(), sole_voter(id, member)?);
+    let commands = commands.to_vec();
+    on_own_thread(move || {
+        state_store.apply(first, Payload::Membership(membership.into()))?;
+        let mut rest = &commands[..];
+        while !rest.is_empty() {
+            let position = LogPosition { index: state_store.applied_index() + 1, ..first };
+            let (decision, answers) = decide(&state_store.view()?, position, rest)?;
+            rest = &rest[answers.len()..];
+            let mut replies = answers.into_iter().map(|answer| answer.reply);
+            if let Some(refused) = replies.find(|reply| matches!(reply, Reply::Refused(_))) {
+                return Err(unexpected(refused));
+            }
+            state_store.apply(position, Payload::Decision(decision))?;
+        }
+        Ok(())
+    })
+    .await?;
+    opened
+        .log
+        .save_vote(StoredVote { term: first.term, committed: false, node: id })
+        .await
+        .map_err(StoreError::Log)?;
+    Ok(opened.reconcile().await?)
+}
+
+/// Creates the keyring of the new history, to check in advance that this is possible.
+///
+/// # Errors
+/// As [`Consensus::recover_cluster`].
+pub fn rotated_keyring(opened: &Storage, key: &NodeKey) -> Result<KeyringRecord, NodeError> {
+    let view = opened.state_store.view()?;
+    let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
+    let keyring = Keyring::open(&record.age_file, key)?.rotated()?;
+    let recipients = [vec![key.recipient()], OfflineRecipients::in_use(&view)?].concat();
+    Ok(next_keyring(&keyring, &record, &recipients)?.0)
 }
 
 /// The keyring of a cluster that begins at `level` from the state in `rows`, whose `keyring` is open. If an offline

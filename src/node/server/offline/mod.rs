@@ -22,8 +22,8 @@ use strongroom_values::ids::LogPosition;
 
 use super::ServerError;
 use crate::raft::NodeError;
-use crate::raft::disk_loss::salvage::disk::Disk;
-pub use crate::raft::disk_loss::salvage::disk::open_key;
+use crate::raft::salvage::disk::Disk;
+pub use crate::raft::salvage::disk::open_key;
 use crate::seal::{Keyring, OfflineIdentity, SealError};
 
 /// The keys on a disk, and the keyrings that open them.

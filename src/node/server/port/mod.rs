@@ -41,9 +41,9 @@ use tower::ServiceExt as _;
 use self::places::{Place, Places, Standing};
 use self::proxy_protocol::ProxyHeader;
 use self::starts::{Start, Starts};
-use crate::duties::{Duties, Failure, report};
 use crate::metrics::{ConnectionMetrics, Label as _, PortName};
 use crate::web::StaffMark;
+use strongroom_duties::{Duties, Failure, report};
 
 /// Connections of one port that are in their handshakes, or wait for a place after them.
 const HANDSHAKES_MAX: usize = 1_024;

@@ -9,9 +9,9 @@ use strongroom_store::staging::Staging;
 
 use super::{RecoverError, RecoveryOrder, RecoveryPlan, objections};
 use crate::raft::NodeError;
-use crate::raft::network::peers::Peers;
 use crate::raft::recovery::{Allowed, Objection, Survivor, survey};
 use crate::server::{ServerError, load_tls};
+use strongroom_replication::network::peers::Peers;
 
 /// Whether the data directory has data, but does not say whose it is.
 pub fn lacks_identity(config: &Config) -> bool {

@@ -16,6 +16,7 @@
 
 mod damaged;
 
+use crate::raft::recovery;
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
@@ -31,12 +32,12 @@ use uuid::Uuid;
 
 pub use self::damaged::lacks_identity;
 use super::{Claimed, ServerError, claim, storage_options};
-use crate::raft::consensus::LEADER_LOST_ELECTIONS;
-use crate::raft::network::peers::Peers;
 use crate::raft::recovery::{Allowed, Objection, Survey, ask, survey};
-use crate::raft::storage::Storage;
 use crate::raft::{Node, NodeError, StopReason};
 use crate::seal::{Keyring, OfflineIdentity};
+use strongroom_replication::network::peers::Peers;
+use strongroom_replication::replica::LEADER_LOST_ELECTIONS;
+use strongroom_replication::storage::Storage;
 
 /// The operator's order.
 #[derive(Debug, Clone, Default)]
@@ -205,7 +206,7 @@ async fn open_existing(config: &Config) -> Result<StoppedNode, ServerError> {
     }
     let Claimed { tls, directory, key, options, storage } = claim(config)?;
     // Only what this node has counts. A normal start would fetch a lost state from other members.
-    let storage = Storage::open(&directory, storage).await?;
+    let storage = crate::disk::open(&directory, storage).await?;
     storage.replay_committed().await?;
     Ok(Claimed { tls, directory, key, options, storage })
 }
@@ -215,7 +216,7 @@ async fn make_plan(
     config: &Config,
     allowed: &Allowed,
 ) -> Result<RecoveryPlan, ServerError> {
-    let local = node.storage.survivor(node.directory.storage()).await?;
+    let local = recovery::survivor(&node.storage, node.directory.storage()).await?;
     if let Some(note) = begun(&node.directory, &node.storage)? {
         // The recovery continues: the other members no longer matter.
         let survey = Survey { node: config.node_id, running: false, local, asked: BTreeMap::new() };
@@ -273,7 +274,7 @@ async fn check(
     }
     if plan.begun.is_none() {
         // Fails now, and not after the log was changed, if the node cannot open its keyring.
-        node.storage.rotated_keyring(&node.key)?;
+        recovery::rotated_keyring(&node.storage, &node.key)?;
     }
     Ok((plan, previous))
 }
@@ -331,7 +332,7 @@ async fn end_quarantine(node: StoppedNode, config: &Config) -> Result<StoppedNod
     storage.close().await?;
     drop(storage);
     replaced::set_database_aside(&directory)?;
-    let storage = Storage::open(&directory, storage_options(config, &options.metrics)).await?;
+    let storage = crate::disk::open(&directory, storage_options(config, &options.metrics)).await?;
     storage.replay_committed().await?;
     storage.quarantine.lift()?;
     Ok(StoppedNode { tls, directory, key, options, storage })

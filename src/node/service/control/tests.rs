@@ -10,7 +10,7 @@ use strongroom_protocol::proto::Consistency;
 use uuid::Uuid;
 
 use super::*;
-use crate::raft::disk_loss::salvage::merge::Bringer;
+use crate::raft::salvage::merge::Bringer;
 use crate::server::in_process::{Fixture, Running, add, until};
 
 /// Root on the host of node `own`, who calls node `at`.

@@ -18,11 +18,11 @@ use strongroom_values::refusal::Refusal;
 
 use super::{ErrorKind, ServiceError};
 use crate::backup::BackupError;
-use crate::duties::Failure;
 use crate::raft::NodeError;
 use crate::raft::membership::Obstacle;
-use crate::raft::network::PeerError;
 use crate::seal::SealError;
+use strongroom_duties::Failure;
+use strongroom_replication::network::PeerError;
 
 impl From<NodeError> for ServiceError {
     fn from(error: NodeError) -> Self {

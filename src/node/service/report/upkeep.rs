@@ -13,9 +13,9 @@ use strongroom_util::mutex::lock;
 use strongroom_values::ids::{ClusterId, Timestamp};
 use tokio::time::Instant;
 
-use crate::duties::Next;
 use crate::raft::{Consensus, Node, NodeError, on_own_thread};
 use crate::service::{Service, now};
+use strongroom_duties::Next;
 
 /// How often the census follows the changes. A visitor does that too, and should find little left to do.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);

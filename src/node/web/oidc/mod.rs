@@ -28,10 +28,10 @@ use self::access_token::AccessTokens;
 use self::discovery::Discovery;
 use super::account::Account;
 use super::form_encoded;
-use crate::duties::Failure;
 use crate::https::read_secret;
 use crate::seal::Token;
 use crate::service::now;
+use strongroom_duties::Failure;
 
 /// How far the provider's clock may be from ours, in seconds.
 const CLOCK_LEEWAY_SECONDS: u64 = 120;

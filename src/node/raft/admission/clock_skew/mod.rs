@@ -30,7 +30,7 @@ use std::time::Duration;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::Timestamp;
 
-use crate::raft::consensus::quorum::since_boot;
+use strongroom_replication::quorum::since_boot;
 
 /// How far a clock may be from the others. Synchronised clocks are within a fraction of a second, and limits
 /// are counted in slots of ten minutes.

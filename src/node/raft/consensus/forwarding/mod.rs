@@ -6,7 +6,6 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use openraft::async_runtime::WatchReceiver;
 use strongroom_domain::command::Command;
 use strongroom_domain::latest::StoredCommand;
 use strongroom_protocol::metadata::{NOT_BEGUN_KEY, TraceId};
@@ -14,6 +13,7 @@ use strongroom_protocol::proto::peer::{
     ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
 };
 use strongroom_protocol::proto::status_text;
+use strongroom_replication::replica::member_client;
 use strongroom_store::format;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::NodeId;
@@ -22,13 +22,13 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::Consensus;
-use super::group_commit::{Batched, Batching, COMMANDS_PER_GROUP_MAX, GroupCommit, MemoryPermit};
 use super::leader::{Attempt, COMMAND_MAX_BYTES, Committed, PROPOSE_TIMEOUT, Proposal};
-use crate::duties::Duties;
 use crate::raft::error::NodeError;
-use crate::raft::network::PeerError;
-use crate::raft::network::peers::{PeerClient, Peers};
-use crate::raft::types::Raft;
+use strongroom_duties::Duties;
+use strongroom_replication::group_commit::{Batching, COMMANDS_PER_GROUP_MAX, GroupCommit, MemoryPermit};
+use strongroom_replication::network::PeerError;
+use strongroom_replication::network::peers::{PeerClient, Peers};
+use strongroom_replication::types::Raft;
 
 /// A command that another node forwarded.
 pub struct Forwarded {
@@ -43,7 +43,7 @@ impl Forwarded {
     /// [`PeerError::Decode`], [`PeerError::TooLarge`].
     pub fn decode(encoded: Bytes) -> Result<Self, NodeError> {
         if encoded.len() > COMMAND_MAX_BYTES {
-            return Err(PeerError::TooLarge { bytes: encoded.len() }.into());
+            return Err(PeerError::TooLarge { bytes: encoded.len(), limit: COMMAND_MAX_BYTES }.into());
         }
         Ok(Self { command: format::decode(&encoded).map(StoredCommand::into_command)?, encoded })
     }
@@ -51,12 +51,6 @@ impl Forwarded {
     /// The node that took the command from its client, according to the command.
     pub fn source(&self) -> NodeId {
         self.command.source.node
-    }
-}
-
-impl Batched for ForwardedCommand {
-    fn bytes(&self) -> usize {
-        self.body.len()
     }
 }
 
@@ -209,14 +203,6 @@ impl Forwarding {
             }
         })
     }
-}
-
-/// The shared client of a member, for short calls. `None` if `id` is not a member.
-pub(in crate::raft) fn member_client(raft: &Raft, peers: &Peers, id: NodeId) -> Option<PeerClient> {
-    let metrics = raft.server_metrics();
-    let metrics = metrics.borrow_watched();
-    let member = metrics.membership_config.get_node(&id)?;
-    Some(peers.control(id, member))
 }
 
 async fn propose_many(

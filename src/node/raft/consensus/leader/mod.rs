@@ -23,13 +23,13 @@ use tonic::{Code, Status};
 
 use super::Consensus;
 pub use super::forwarding::Forwarded;
-use super::group_commit::{Batching, MemoryPermit};
 use super::log_writer::Undecided;
-use super::sequencer::WriteError;
 use crate::metrics::ProposalOutcome;
 use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::admission::feature_level;
 use crate::raft::error::NodeError;
+use strongroom_replication::group_commit::{Batching, MemoryPermit};
+use strongroom_replication::sequencer::WriteError;
 
 /// Longest a proposal waits for a quorum. It is longer than an election with the default timing
 /// ([`RaftSettings::leaderless_ms`](strongroom_config::RaftSettings::leaderless_ms)), and shorter than a client's
@@ -210,7 +210,7 @@ impl Consensus {
         // only when its lease has expired.
         let fresh = Duration::from_millis(QUORUM_FRESH_HEARTBEATS * self.options().heartbeat_ms)
             + self.heartbeat_delay();
-        if self.core.quorum.age().is_none_or(|age| age > fresh) {
+        if self.quorum_age().is_none_or(|age| age > fresh) {
             return Err(NodeError::NoQuorum(fresh));
         }
         self.check_allowed(requires).await?;
@@ -268,7 +268,7 @@ impl Consensus {
                 let attempt = tokio::select! {
                     attempt = ask(leader) => attempt?,
                     () = self.leader_replaced(leader) => Attempt::Unknown,
-                    () = self.core.stop.cancelled() => return Err(NodeError::Fatal("it is shutting down".to_owned())),
+                    () = self.stopping().cancelled() => return Err(NodeError::Fatal("it is shutting down".to_owned())),
                     () = sleep_until(deadline) => Attempt::Unknown,
                 };
                 refusal = None;
@@ -329,13 +329,8 @@ fn outcome_of(
     written: Option<Result<Committed, WriteError>>,
     waited: Duration,
 ) -> Result<Committed, NodeError> {
-    match written {
-        Some(Ok(committed)) => Ok(committed),
-        Some(Err(WriteError::Discarded)) => Err(NodeError::Unconfirmed(waited)),
-        Some(Err(WriteError::Failed(why) | WriteError::Undecidable(why))) => Err(NodeError::Fatal(why)),
-        Some(Err(WriteError::NotLeader(leader))) => Err(NodeError::NotLeader(leader)),
-        None => Err(NodeError::Fatal("its replication service did not answer a write".to_owned())),
-    }
+    let unanswered = || NodeError::Fatal("its replication service did not answer a write".to_owned());
+    written.ok_or_else(unanswered)?.map_err(|error| NodeError::of_write(error, waited))
 }
 
 #[cfg(test)]

@@ -32,12 +32,14 @@ async fn at_the_newest_level(node: &Node) -> &LogWriter {
 /// Commits the rows that `change` writes, whatever the rules would say.
 async fn commit_rows(writer: &LogWriter, change: impl Fn(&mut Transaction)) {
     let draft = async |last| {
-        let Some(view) = state_after(&writer.storage, last).unwrap() else { return Ok(Draft::Behind) };
+        let Some(view) = writer.replica.storage().state_after(last).unwrap() else {
+            return Ok(Draft::Behind);
+        };
         let mut transaction = Transaction::over(view);
         change(&mut transaction);
         Ok(Draft::Decided(transaction.into_decision(), ()))
     };
-    writer.sequencer.commit(&writer.raft, |last| draft(last)).await.unwrap();
+    writer.replica.sequencer().commit(writer.replica.raft(), draft).await.unwrap();
 }
 
 fn is_new(outcome: &Result<Committed, WriteError>) -> bool {
@@ -63,7 +65,7 @@ async fn of_many_simultaneous_escrows_of_one_key_exactly_one_stores_it() {
     let [first, second, third] = fixture.three().await;
     let writer = at_the_newest_level(&first.node).await;
     let alone = |_| writer.write(vec![escrow(&first.node, testing::escrow(1))], None);
-    let outcomes = join_all((0..2 * PENDING_ENTRIES_MAX).map(alone)).await.concat();
+    let outcomes = join_all((0..128).map(alone)).await.concat();
     assert_eq!(outcomes.iter().filter(|outcome| is_new(outcome)).count(), 1, "{outcomes:?}");
     let stored = lookup::key(&first.node.view().unwrap(), testing::escrow(1).key_id).unwrap().unwrap();
     assert_eq!(stored.position, outcomes.into_iter().find(is_new).unwrap().unwrap().position);
@@ -78,7 +80,7 @@ async fn rows_that_are_not_committed_reach_no_answer_and_no_reader() {
     let fixture = Fixture::new(3);
     let [first, second, third] = fixture.three().await;
     let (node, key_id) = (&first.node, testing::escrow(1).key_id);
-    let writer = at_the_newest_level(node).await;
+    at_the_newest_level(node).await;
     tokio::join!(second.stop(), third.stop());
     let (once, again) = (escrow(node, testing::escrow(1)), escrow(node, testing::escrow(1)));
     let term = node.vitals().term;
@@ -88,7 +90,7 @@ async fn rows_that_are_not_committed_reach_no_answer_and_no_reader() {
     for outcome in [commit(once).await, commit(again).await] {
         assert!(matches!(outcome, Err(NodeError::Unconfirmed(_) | NodeError::NotLeader(_))), "{outcome:?}");
     }
-    assert_eq!(lookup::key(&writer.storage.state_store.view().unwrap(), key_id).unwrap(), None);
+    assert_eq!(lookup::key(&node.view().unwrap(), key_id).unwrap(), None);
     first.stop().await;
 }
 

@@ -48,10 +48,10 @@ use strongroom_values::ids::{Invalid, NodeId, RequestId};
 use tokio::time::{Instant, timeout};
 
 use self::handover_quota::HandoverQuota;
-use crate::duties::Next;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{now, unexpected};
+use strongroom_duties::Next;
 
 /// Longest that a reveal waits for peers to store its entry. A client waits about three seconds for a node,
 /// and most of that was spent on waiting for a quorum.

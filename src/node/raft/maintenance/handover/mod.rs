@@ -13,7 +13,7 @@ mod sender;
 
 pub(super) use self::sender::watch;
 use crate::raft::error::NodeError;
-use crate::raft::network::PeerError;
+use strongroom_replication::network::PeerError;
 
 fn failed(why: String) -> NodeError {
     PeerError::Handover(why).into()

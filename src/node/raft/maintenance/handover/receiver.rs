@@ -10,8 +10,8 @@ use strongroom_values::ids::Invalid;
 use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
 
 use crate::raft::consensus::Consensus;
-use crate::raft::disk_loss::salvage::merge::Bringer;
 use crate::raft::error::NodeError;
+use crate::raft::salvage::merge::Bringer;
 
 impl Consensus {
     /// Commits what `node`, which is paused behind this cluster, hands over and this cluster lacks.

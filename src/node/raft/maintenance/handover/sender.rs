@@ -17,13 +17,13 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::failed;
-use crate::duties::{Failure, report};
 use crate::raft::admission::succession::{Kin, Successor};
 use crate::raft::consensus::Consensus;
-use crate::raft::disk_loss::salvage::disk::Disk;
-use crate::raft::disk_loss::salvage::merge::in_entries;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
+use crate::raft::salvage::disk::Disk;
+use crate::raft::salvage::merge::in_entries;
+use strongroom_duties::{Failure, report};
 
 /// Between two looks at whether anything waits to be handed over.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

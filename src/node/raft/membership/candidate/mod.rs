@@ -11,12 +11,12 @@ use tonic::{Code, Status};
 use uuid::Uuid;
 
 use super::super::error::NodeError;
-use super::super::types::Member;
 use super::Membership;
 use super::refused::Refused;
 use crate::raft::admission::feature_level::supported_by;
-use crate::raft::network::peers::describe_at;
 use crate::seal::is_recipient;
+use strongroom_replication::network::peers::describe_at;
+use strongroom_replication::types::Member;
 
 /// Longest a node may take to describe itself.
 pub(super) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use strongroom_values::ids::{ClusterId, LogPosition, NodeId, Timestamp};
 use uuid::Uuid;
 
 use crate::raft::membership::plan::{is_quorum, quorum};
-use crate::raft::types::Member;
+use strongroom_replication::types::Member;
 
 /// The data of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
