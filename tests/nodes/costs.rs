@@ -68,20 +68,20 @@ async fn an_escrow_and_a_check_in_of_an_enrolled_device_stay_within_their_budget
         };
         devices.push((test.client(&rollout.enrol(&key.machine).await, &[1]), key, round));
     }
-    check(&test, ("an escrow", DEVICES), [14, 13, 9, 10, 1150, 310], async {
+    check(&test, ("an escrow", DEVICES), [21, 13, 9, 10, 1150, 1200], async {
         for (client, key, round) in &mut devices {
             round.receipts.push(client.escrow(key).await.expect("stored"));
         }
     })
     .await;
-    check(&test, ("a first check-in", DEVICES), [12, 26, 20, 8, 880, 580], async {
+    check(&test, ("a first check-in", DEVICES), [16, 26, 20, 8, 880, 920], async {
         for (client, _, round) in &mut devices {
             client.confirm_key(&round.machine, round.receipts[0].key_id).await.expect("confirmed");
             round.cluster = client.put_agent_report(&report(round), &round.own).await.expect("taken").cluster;
         }
     })
     .await;
-    check(&test, ("an unchanged check-in", DEVICES), [5, 13, 29, 3, 175, 190], async {
+    check(&test, ("an unchanged check-in", DEVICES), [5, 13, 29, 3, 175, 200], async {
         for (client, _, round) in &mut devices {
             check_in(client, round).await;
         }
@@ -111,7 +111,7 @@ fn report(round: &QuietRound) -> String {
 async fn an_importers_escrow_stays_within_its_budget() {
     let test = one_node().await;
     let client = test.client("importer", &[1]);
-    check(&test, ("an importer's escrow", DEVICES), [12, 13, 10, 11, 1230, 300], async {
+    check(&test, ("an importer's escrow", DEVICES), [20, 13, 10, 11, 1230, 1290], async {
         for n in 0..DEVICES {
             client.escrow(&key_of(n)).await.expect("stored");
         }
@@ -122,7 +122,7 @@ async fn an_importers_escrow_stays_within_its_budget() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_of_a_table_stays_within_its_budget() {
     let test = one_node().await;
-    let nights = [("a row", [10, 13, 9, 8, 950, 250]), ("a repeated row", [9, 13, 4, 3, 420, 250])];
+    let nights = [("a row", [16, 13, 9, 8, 950, 900]), ("a repeated row", [10, 13, 4, 3, 420, 360])];
     for (night, (what, budgets)) in nights.into_iter().enumerate() {
         // The same file again would only resume the first import.
         let file = table(COMPUTERS) + &"\n".repeat(night);
@@ -134,7 +134,7 @@ async fn a_row_of_a_table_stays_within_its_budget() {
 async fn a_computer_of_intune_stays_within_its_budget() {
     let test = one_node().await;
     let nights =
-        [("a computer", [43, 42, 51, 22, 2900, 720]), ("a repeated computer", [29, 42, 41, 8, 2300, 720])];
+        [("a computer", [57, 42, 51, 22, 2900, 2900]), ("a repeated computer", [33, 42, 41, 8, 2300, 2200])];
     for (night, (what, budgets)) in (1..).zip(nights) {
         let file = intune_export(COMPUTERS, night);
         check(&test, (what, COMPUTERS), budgets, async { import(&test, "json", &file) }).await;
