@@ -39,7 +39,7 @@ pub enum Draft<T> {
 pub enum WriteError {
     /// A newer leader may have overwritten the entry.
     Discarded,
-    /// openraft has stopped, for this reason.
+    /// openraft or the storage has stopped, for this reason.
     Failed(String),
     /// This node cannot decide now. Another node leads, if it is known. Nothing was written.
     NotLeader(Option<NodeId>),
@@ -51,7 +51,7 @@ pub enum WriteError {
 #[derive(Default)]
 pub struct Sequencer {
     /// Held from a look at the end of the log until the append. Without it, all but one of several decisions would be
-    /// made in vain. It is fair, so a reveal waits for at most one batch.
+    /// made in vain. It is fair, so a large batch is not starved.
     turn: Mutex<()>,
 }
 

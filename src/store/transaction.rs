@@ -50,10 +50,9 @@ impl Transaction {
         decision.changes().for_each(|(key, change)| self.change(key, change));
     }
 
-    /// The values that it has written to one table.
-    pub fn written(&self, table: u8) -> impl Iterator<Item = &[u8]> {
-        let own = self.changes.iter().filter(move |(key, _)| key[0] == table);
-        own.filter_map(|(_, change)| change.as_deref())
+    /// The rows that it has written. Each key begins with the number of its table.
+    pub fn written(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.changes.iter().filter_map(|(key, change)| Some((&key[..], change.as_deref()?)))
     }
 
     /// Most bytes that its changes take in a decision.

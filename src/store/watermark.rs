@@ -3,7 +3,7 @@
 //! A voter that forgets what it acknowledged can lose it for the cluster: it elects a leader without the
 //! entry, or becomes one. A log that was lost, cut short or restored from an older copy does not show it. But
 //! it falls short of the watermark, and then the node is recovering (see
-//! `raft::disk_loss::recovering` in the node).
+//! `disk_loss::recovering` in replication).
 //!
 //! - *No false alarm.* The watermark is raised after the vote or entry is on the disk, and lowered, durably,
 //!   before entries are removed. So neither a crash nor a power loss leaves a log that falls short of it.

@@ -10,7 +10,7 @@ mod entries;
 mod log;
 
 pub use self::entries::OldEntry;
-pub use self::log::{convert_log, has_old_entries};
+pub use self::log::{apply_committed, convert_log, has_old_entries, take_over};
 
 #[cfg(test)]
 mod tests;

@@ -32,14 +32,21 @@ pub(crate) const ASIDE: &str = "log.upgrade";
 /// Bytes of entries that are read at once.
 const READ_BYTES: usize = 1024 * 1024;
 
-/// Whether `log` must be [converted](convert_log). Also removes what an interrupted conversion has left, and raises the
-/// format of `directory`: an earlier release cannot read the entries that are written from now on. Blocks.
+/// Makes `directory` one of this release, which earlier ones refuse: they cannot read the entries that are written from
+/// now on. Also removes what an interrupted conversion has left. Blocks.
 ///
 /// # Errors
-/// [`StoreError::Log`], [`StoreError::Io`].
-pub fn has_old_entries(directory: &DataDir, log: &Log) -> Result<bool, StoreError> {
+/// [`StoreError::Io`].
+pub fn take_over(directory: &DataDir) -> Result<(), StoreError> {
     directory.raise_format()?;
-    remove_aside(directory)?;
+    remove_aside(directory)
+}
+
+/// Whether `log` must be [converted](convert_log). Blocks.
+///
+/// # Errors
+/// [`StoreError::Log`].
+pub fn has_old_entries(log: &Log) -> Result<bool, StoreError> {
     // A log is converted as a whole, so its first entry with a change tells.
     for entry in entries(log, 0, u64::MAX) {
         let (position, record) = entry?;
@@ -60,9 +67,8 @@ pub fn has_old_entries(directory: &DataDir, log: &Log) -> Result<bool, StoreErro
 /// [`StoreError::Entry`] or [`StoreError::State`] if an entry cannot be executed; otherwise the disk has failed or is
 /// full. The old log is then still in use.
 pub async fn convert_log(directory: &DataDir, log: &Log, state: &StateStore) -> Result<(), StoreError> {
-    let (old, applying) = (log.clone(), state.clone());
-    let converted = spawn_blocking(move || apply_and_convert(&old, &applying)).await;
-    let new = converted.map_err(|panic| StoreError::Stopped(panic.to_string()))??;
+    apply_committed(log, state).await?;
+    let new = blocking(log, state, convert_tail).await?;
     if state.snapshots().newest().and_then(|file| file.position()) < new.purged {
         state.snapshot().await?;
     }
@@ -74,15 +80,39 @@ pub async fn convert_log(directory: &DataDir, log: &Log, state: &StateStore) -> 
     remove_aside(directory)
 }
 
-fn apply_and_convert(log: &Log, state: &StateStore) -> Result<NewLog, StoreError> {
-    let next = || state.applied().position.map_or(0, |applied| applied.index + 1);
-    let committed = log.committed().map_err(StoreError::Log)?;
-    for entry in entries(log, next(), committed.map_or(0, |committed| committed.index + 1)) {
-        let (position, record) = entry?;
-        state.apply(position, converted(state.view()?, position, &record)?)?;
-    }
+/// Applies the entries of `log` that are known to be committed. The release that wrote them can still go on from there.
+///
+/// # Errors
+/// As [`convert_log`].
+pub async fn apply_committed(log: &Log, state: &StateStore) -> Result<(), StoreError> {
+    blocking(log, state, |log, state| {
+        let end = log.committed().map_err(StoreError::Log)?.map_or(0, |committed| committed.index + 1);
+        entries(log, next_index(state), end).try_for_each(|entry| {
+            let (position, record) = entry?;
+            state.apply(position, converted(state.view()?, position, &record)?)
+        })
+    })
+    .await
+}
+
+async fn blocking<T: Send + 'static>(
+    log: &Log,
+    state: &StateStore,
+    work: fn(&Log, &StateStore) -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
+    let (log, state) = (log.clone(), state.clone());
+    spawn_blocking(move || work(&log, &state))
+        .await
+        .map_err(|panic| StoreError::Stopped(panic.to_string()))?
+}
+
+fn next_index(state: &StateStore) -> u64 {
+    state.applied().position.map_or(0, |applied| applied.index + 1)
+}
+
+fn convert_tail(log: &Log, state: &StateStore) -> Result<NewLog, StoreError> {
     let (mut view, mut tail) = (state.view()?, Vec::new());
-    for entry in entries(log, next(), u64::MAX) {
+    for entry in entries(log, next_index(state), u64::MAX) {
         let (position, record) = entry?;
         let payload = converted(view.clone(), position, &record)?;
         tail.push((position, payload.encode().into()));

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::ids::Invalid;
 use super::wording;
 
-/// Why a command changed nothing. The text is the same on every replica: it is part of replies and audit
+/// Why a command changed nothing. The text is part of replies and audit
 /// records, so a release must not reword it. Nodes show it to people in other words.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {

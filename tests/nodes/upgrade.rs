@@ -203,6 +203,21 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn with_a_held_feature_level_the_directory_of_an_earlier_release_is_not_converted() {
+    let mut stopped = Stopped::new().await;
+    let path = stopped.data.join("storage.json");
+    let of_today = fs::read_to_string(&path).expect("an identity");
+    fs::write(&path, of_today.replace(r#""format": 4"#, r#""format": 3"#)).expect("written");
+    let config = stopped.test.cluster.layout().node(1).expect("a node").config_path();
+    let settings = fs::read_to_string(&config).expect("its settings");
+    fs::write(&config, format!("{settings}\n[upgrade]\nhold_feature_level = 14\n")).expect("written");
+    stopped.assert_refuses("node.toml", &["hold_feature_level", "Nothing was converted"]);
+    fs::write(&config, settings).expect("written");
+    stopped.assert_starts().await;
+    assert_eq!(fs::read_to_string(&path).expect("an identity"), of_today);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_of_another_format_is_refused_and_left_as_it_is() {
     let mut stopped = Stopped::new().await;
     let path = stopped.data.join("storage.json");

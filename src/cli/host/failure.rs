@@ -76,6 +76,7 @@ impl From<ServerError> for Failure {
             | ServerError::Store(StoreError::Locked(_)) => Exit::Conflict,
             ServerError::Identity { .. } | ServerError::NoCertificate | ServerError::Tls(_) => Exit::Invalid,
             ServerError::Backup(_)
+            | ServerError::Held
             | ServerError::Listen { .. }
             | ServerError::Node(_)
             | ServerError::Seal(_)

@@ -106,6 +106,12 @@ impl UnappliedKey {
                 // An escrow without a key id would have been answered from this copy, and stored nothing.
                 return Ok(None);
             }
+            if key.id == copy.id.beside(&key.fingerprint)
+                && key.sealed_package.is_some() == copy.sealed_package.is_some()
+            {
+                // The entry has only given a stored key another id.
+                return Ok(None);
+            }
             is_contested |= copy.machine != key.machine;
         }
         let state = if is_contested { disputed(key.state) } else { key.state };

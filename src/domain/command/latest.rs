@@ -107,7 +107,7 @@ pub struct NodePlace {
     pub zone: String,
 }
 
-/// The answer of apply to a command. It is the same on every replica.
+/// The answer of apply to a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "WithFields<Reply, AnswerFields>", into = "WithFields<Reply, AnswerFields>")]
 pub struct Answer {

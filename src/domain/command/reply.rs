@@ -12,7 +12,7 @@ use crate::cluster::ResealRecord;
 use crate::machines::reported::Merged;
 use crate::state::features::FeatureLevel;
 
-/// The answer of apply to a command. It is the same on every replica.
+/// The answer of apply to a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// The key is stored, now or since an earlier entry.

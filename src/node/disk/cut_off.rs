@@ -90,15 +90,15 @@ impl CutOff {
                     found.keys.clear();
                 }
             }
-            self.write(&found)?;
+            self.write(*last, &found)?;
             found.keys.clear();
         }
     }
 
-    /// Writes `found`, unless it has no keys. Durable when this returns. Blocks.
-    pub(super) fn write(&self, found: &Unapplied) -> Result<(), StoreError> {
+    /// Writes what was `found` in entries near `position`, unless it has no keys. Durable when this returns. Blocks.
+    pub(super) fn write(&self, position: LogPosition, found: &Unapplied) -> Result<(), StoreError> {
         let mut rest = &found.keys[..];
-        while let Some(first) = rest.first() {
+        while !rest.is_empty() {
             let mut bytes = 0;
             let has_space = |UnappliedKey { key, .. }: &&UnappliedKey| {
                 let before = bytes;
@@ -108,7 +108,7 @@ impl CutOff {
             let (keys, behind) = rest.split_at(rest.iter().take_while(has_space).count());
             let content =
                 format::encode(&Unapplied { keyrings: found.keyrings.clone(), keys: keys.to_vec() });
-            self.write_file(first.key.position, &content, KEYS)?;
+            self.write_file(position, &content, KEYS)?;
             rest = behind;
         }
         Ok(())
@@ -203,5 +203,5 @@ fn changes_from(
 }
 
 fn written<R: Row>(trial: &Transaction) -> Result<Vec<R>, StateError> {
-    trial.written(R::TABLE as u8).map(decode_row).collect()
+    trial.written().filter(|(key, _)| key[0] == R::TABLE as u8).map(|(_, value)| decode_row(value)).collect()
 }

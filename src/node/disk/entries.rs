@@ -25,28 +25,35 @@ pub(super) fn include(
     Ok(())
 }
 
-/// Adds the keys and the keyring of an entry to `found`, as far as they are readable.
+/// Adds the keys and the keyring of an entry to `found`.
 pub(super) fn collect(found: &mut Unapplied, position: LogPosition, record: &Bytes) {
     if let Some(old) = OldEntry::of(position, record) {
-        return old.collect(found);
+        old.collect(found);
+    } else if let Ok(Payload::Decision(decision)) = Payload::decode(record) {
+        let mut rows = EntryRows::default();
+        for (key, value) in decision.rows() {
+            take(&mut rows, key, value.unwrap_or_default());
+        }
+        found.collect(rows);
+    }
+}
+
+/// As [`collect`], for an entry in which any byte may be wrong, even the one that says what kind it is.
+pub(super) fn collect_damaged(found: &mut Unapplied, position: LogPosition, record: &Bytes) {
+    if let Some(old) = OldEntry::of(position, record) {
+        old.collect(found);
     }
     let mut rows = EntryRows::default();
-    let mut take = |key: &[u8], value: &[u8]| {
-        let taken = decoded(key, value).map(|key| rows.keys.push(key));
-        let taken = taken.or_else(|| decoded(key, value).map(|sources| rows.sources.push(sources)));
-        let taken = taken.or_else(|| decoded(key, value).map(|access| rows.access.push(access)));
-        taken.or_else(|| decoded(key, value).map(|keyring| rows.keyring = Some(keyring))).is_some()
-    };
-    match Payload::decode(record) {
-        Ok(Payload::Decision(decision)) => {
-            for (key, value) in decision.rows() {
-                take(key, value.unwrap_or_default());
-            }
-        }
-        Ok(Payload::Blank | Payload::Membership(_)) => {}
-        Err(_) => search_entry(record, &mut take),
-    }
+    search_entry(record, &mut |key, value| take(&mut rows, key, value));
     found.collect(rows);
+}
+
+/// Returns whether this is one of the rows about keys.
+fn take(rows: &mut EntryRows, key: &[u8], value: &[u8]) -> bool {
+    let taken = decoded(key, value).map(|key| rows.keys.push(key));
+    let taken = taken.or_else(|| decoded(key, value).map(|sources| rows.sources.push(sources)));
+    let taken = taken.or_else(|| decoded(key, value).map(|access| rows.access.push(access)));
+    taken.or_else(|| decoded(key, value).map(|keyring| rows.keyring = Some(keyring))).is_some()
 }
 
 /// The row, if it is one of this table. The key of a recovery key's row may be damaged: its sealing vouches for its id.

@@ -24,7 +24,8 @@ use std::sync::Arc;
 use strongroom_replication::storage::{Keeper, Storage, StorageOptions};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
-use strongroom_upgrade::{convert_log, has_old_entries};
+use strongroom_store::replaced::set_database_aside;
+use strongroom_upgrade::{apply_committed, convert_log, has_old_entries, take_over};
 
 use self::cut_off::CutOff;
 
@@ -33,17 +34,39 @@ use self::cut_off::CutOff;
 /// # Errors
 /// As [`Storage::open`] and [`convert_log`].
 pub async fn open(data: &DataDir, options: StorageOptions) -> Result<Storage, StoreError> {
-    let cut_off = CutOff::of(data);
-    let keeper = Keeper {
-        has_more: replaced::has_more,
-        before_cut: Arc::new(move |log, state, from| cut_off.keep(log, state, from)),
-    };
-    let storage = Storage::open(data, options.clone(), keeper.clone()).await?;
-    if !has_old_entries(data, &storage.log)? {
+    let mut storage = Storage::open(data, options.clone(), keeper(data)).await?;
+    take_over(data)?;
+    if !has_old_entries(&storage.log)? {
         return Ok(storage);
+    }
+    // The conversion puts the state in the place of the log, so a state that is in doubt is rebuilt first.
+    if storage.quarantine.current().is_some() && storage.can_rebuild()? {
+        storage.close().await?;
+        drop(storage);
+        set_database_aside(data)?;
+        storage = Storage::open(data, options.clone(), keeper(data)).await?;
     }
     let converted = convert_log(data, &storage.log, &storage.state_store).await;
     converted.and(storage.state_store.close().await)?;
     drop(storage);
-    Storage::open(data, options, keeper).await
+    Storage::open(data, options, keeper(data)).await
+}
+
+/// Opens the log and the state in `data` to look at them, with all committed entries applied. An earlier release can
+/// still open its directory afterwards. Nothing may be appended.
+///
+/// # Errors
+/// As [`open`].
+pub async fn open_to_inspect(data: &DataDir, options: StorageOptions) -> Result<Storage, StoreError> {
+    let storage = Storage::open(data, options, keeper(data)).await?;
+    apply_committed(&storage.log, &storage.state_store).await?;
+    Ok(storage)
+}
+
+fn keeper(data: &DataDir) -> Keeper {
+    let cut_off = CutOff::of(data);
+    Keeper {
+        has_more: replaced::has_more,
+        before_cut: Arc::new(move |log, state, from| cut_off.keep(log, state, from)),
+    }
 }

@@ -155,7 +155,8 @@ impl NodeError {
     pub(crate) fn of_write(error: WriteError, waited: Duration) -> Self {
         match error {
             WriteError::Discarded => Self::Unconfirmed(waited),
-            WriteError::Failed(why) | WriteError::Undecidable(why) => Self::Fatal(why),
+            WriteError::Failed(why) => Self::Fatal(why),
+            WriteError::Undecidable(why) => StateError(why.into()).into(),
             WriteError::NotLeader(leader) => Self::NotLeader(leader),
         }
     }

@@ -90,6 +90,14 @@ pub enum ServerError {
     /// A backup cannot be restored.
     #[error(transparent)]
     Backup(#[from] BackupError),
+    /// Whoever holds the feature level expects to be able to roll back.
+    #[error(
+        "upgrade.hold_feature_level is set, but this upgrade cannot be rolled back: the node must convert its \
+         data directory, which older releases then refuse. Nothing was converted. Either install the old \
+         release again, or make a backup, remove the setting and restart all nodes at once (see \"Upgrade\" \
+         in the manual)"
+    )]
+    Held,
     #[error(
         "the node's certificate was issued to {certificate}, but the configuration describes {expected}. \
          Correct cluster and node_id in node.toml, or set tls.cert to this node's certificate"
@@ -138,6 +146,9 @@ struct Claimed<S = StorageOptions> {
 async fn assemble(config: &Config) -> Result<(Node, Tls, OwnCredential), ServerError> {
     mutation::announce();
     let Claimed { tls, directory, key, options, storage } = claim(config)?;
+    if config.upgrade.hold_feature_level.is_some() && directory.has_earlier_format()? {
+        return Err(ServerError::Held);
+    }
     let storage = open_storage(config.node_id, &directory, storage, &tls).await?;
     recover::refuse_unfinished(&directory, &storage)?;
     let own = credential::own(config, &key)?;
@@ -236,6 +247,7 @@ pub fn initialize(
         let (node, tls, _) = assemble(config).await?;
         let outcome = initialize_node(&node, &tls, config, offline_recipient).await;
         node.stop().await;
+        release(node).await;
         outcome
     })
 }

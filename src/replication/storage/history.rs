@@ -44,6 +44,15 @@ impl Storage {
         spawn_blocking(apply).await.map_err(|panic| StoreError::Stopped(panic.to_string()))?
     }
 
+    /// Whether the state can be rebuilt from the newest snapshot and the log.
+    ///
+    /// # Errors
+    /// [`StoreError::Log`].
+    pub fn can_rebuild(&self) -> Result<bool, StoreError> {
+        let snapshot = self.state_store.snapshots().newest().and_then(|file| file.position());
+        Ok(snapshot >= self.log.state().map_err(StoreError::Log)?.purged)
+    }
+
     /// The last membership in the log, or the applied one if the rest of the log contains none.
     pub async fn last_membership(&self) -> Result<Option<Membership<NodeId, Member>>, StoreError> {
         let applied = self.state_store.applied();

@@ -153,13 +153,21 @@ impl DataDir {
         Ok(Some(Inspection { storage, owner, has_log }))
     }
 
+    /// Whether an earlier release has written the directory, and can still open it.
+    ///
+    /// # Errors
+    /// As [`DataDir::open_or_create`].
+    pub fn has_earlier_format(&self) -> Result<bool, StoreError> {
+        Ok(read_identity(&self.path)?.is_some_and(|identity| identity.format < DIRECTORY_FORMAT))
+    }
+
     /// Notes that the directory has today's format, so that older releases refuse it before they have touched a file.
     /// Durable when this returns.
     ///
     /// # Errors
     /// As [`DataDir::open_or_create`].
     pub fn raise_format(&self) -> Result<(), StoreError> {
-        if read_identity(&self.path)?.is_some_and(|identity| identity.format < DIRECTORY_FORMAT) {
+        if self.has_earlier_format()? {
             write_identity(&self.path, self.storage)?;
         }
         Ok(())

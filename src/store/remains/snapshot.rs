@@ -18,12 +18,12 @@ impl WholeState {
     /// Writes this state, with the changes of the `later` entries up to `position`, to a snapshot in `folder`. Blocks.
     pub fn snapshot(
         &self,
-        later: Transaction,
+        later: &Transaction,
         position: LogPosition,
         folder: &Path,
     ) -> Result<SnapshotFile, StoreError> {
         let Effect { changes, applied } =
-            self.view.effect(later.changes.into_iter(), self.applied.clone(), position)?;
+            self.view.effect(later.changes.clone().into_iter(), self.applied.clone(), position)?;
         Snapshots::open(folder)?.write(&applied, changed(self.view.database.rows(), changes))
     }
 }

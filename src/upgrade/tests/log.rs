@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::old_record;
 use crate::log::ASIDE;
-use crate::{OldEntry, convert_log, has_old_entries};
+use crate::{OldEntry, convert_log, has_old_entries, take_over};
 
 const VOTE: StoredVote = StoredVote { term: 2, committed: true, node: 3 };
 
@@ -56,7 +56,8 @@ async fn committed_commands_go_into_a_snapshot_and_the_others_stay_uncommitted_a
     fs::create_dir(root.path().join(ASIDE)).unwrap();
     fs::write(root.path().join(ASIDE).join("of an interrupted conversion"), "").unwrap();
 
-    assert!(has_old_entries(&directory, &log).unwrap());
+    assert!(has_old_entries(&log).unwrap());
+    take_over(&directory).unwrap();
     assert_eq!(fs::read_to_string(&identity).unwrap(), of_today);
     convert_log(&directory, &log, &state).await.unwrap();
     state.close().await.unwrap();
@@ -65,7 +66,7 @@ async fn committed_commands_go_into_a_snapshot_and_the_others_stay_uncommitted_a
     fs::remove_dir_all(directory.database()).unwrap();
 
     let (log, state) = open(&directory);
-    assert!(!has_old_entries(&directory, &log).unwrap());
+    assert!(!has_old_entries(&log).unwrap());
     assert_eq!((state.applied().position, log.vote().unwrap()), (Some(at(2)), Some(VOTE)));
     assert!(log.committed().unwrap() <= Some(at(2)));
     for (position, record) in log.read(3, u64::MAX, usize::MAX).await.unwrap() {

@@ -108,7 +108,7 @@ impl Ledger {
     }
 
     /// Notes that a voter has forgotten its votes. A second vote in the same term cannot form a majority with the old
-    /// one (see `raft::disk_loss`). [`Ledger::leads`] checks that.
+    /// one (see `replication::disk_loss`). [`Ledger::leads`] checks that.
     pub fn forgets(&mut self, voter: NodeId) {
         self.votes.retain(|(known, _), _| *known != voter);
     }

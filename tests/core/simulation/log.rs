@@ -37,7 +37,7 @@ impl SimulatedLog {
         Ok(work(&mut self.life.host.disk()))
     }
 
-    /// As in `raft::maintenance::log_trimming`, a node soon syncs its commit index to the disk.
+    /// As in `replica::log_trimming`, a node soon syncs its commit index to the disk.
     async fn sync_commits(self) {
         loop {
             SimRuntime::sleep(COMMIT_SYNC).await;

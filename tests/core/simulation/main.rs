@@ -6,8 +6,8 @@
 //! | real | simulated |
 //! |---|---|
 //! | `domain::apply`, lookups, the audit chain; the order of the leader's decisions ([`leading`]) | clients, and the check of the answers that they got ([`oracle`]) |
-//! | the state store with its database, snapshots and flusher, in a temporary directory; `raft::storage` opens it after a crash | the disk under the log, including unsynced writes ([`disk`]) |
-//! | `raft::storage::state_machine`, the formats of `raft::storage::log_store`, and openraft with the product's settings | the network ([`links`], [`wire`]) and time ([`runtime`]) |
+//! | the state store with its database, snapshots and flusher, in a temporary directory; `replication::storage` opens it after a crash | the disk under the log, including unsynced writes ([`disk`]) |
+//! | `replication::storage::state_machine`, the formats of `replication::storage::log_store`, and openraft with the product's settings | the network ([`links`], [`wire`]) and time ([`runtime`]) |
 //!
 //! Code that is bound to sockets or to tokio's clock cannot be simulated: `raft::Node` with its peers, journal, repairs
 //! and reads. The simulation has stand-ins for its forwarding ([`asking`]), its recovery of lost logs and its

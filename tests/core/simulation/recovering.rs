@@ -1,4 +1,4 @@
-//! A node's handling of lost log entries and diverged histories. It stands in for the code in `raft::disk_loss`, which
+//! A node's handling of lost log entries and diverged histories. It stands in for the code in `replication::disk_loss`, which
 //! is bound to `raft::Node`. The decisions are still made by the product: its watermarks and marker files
 //! ([`Storage::open`]), its rule for when a node may vote, and [`contradicts`].
 

@@ -10,7 +10,7 @@ use crate::replica::Replica;
 use crate::runtime::SimRuntime;
 
 openraft::declare_raft_types!(
-    /// The group as `raft::types::TypeConfig` has it, run by [`SimRuntime`].
+    /// The group as `replication::types::TypeConfig` has it, run by [`SimRuntime`].
     pub Simulated:
         D = Decision,
         R = (),

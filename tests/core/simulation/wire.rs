@@ -142,7 +142,7 @@ fn without_hint(answer: AppendResult<Simulated>) -> AppendResult<Simulated> {
     answer.map_err(|error| StreamAppendError::from(error).into())
 }
 
-/// As in `raft::disk_loss::terms`, but with a clock that is scaled to the speed of the simulation.
+/// As in `replication::disk_loss::terms`, but with a clock that is scaled to the speed of the simulation.
 async fn take_new_term(life: &Life, raft: &Raft) -> bool {
     let is_due = life.begins_new_term();
     if is_due {

@@ -1,16 +1,21 @@
 //! Keys are preserved when their entries are removed from the log.
 
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
+use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::disk::cut_off::{CutOff, FILES_MAX};
 use strongroom_node::disk::remains::Remains;
 use strongroom_replication::storage::log_store::log_id;
 use strongroom_replication::storage::state_machine::snapshot_of;
 use strongroom_store::directory::DataDir;
+use strongroom_store::format::Payload;
+use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{KeyId, LogPosition, Role};
+use strongroom_values::key_state::KeyState;
 
 use super::sample;
 use super::support::{Node, crash_copy, small};
@@ -135,8 +140,35 @@ async fn a_damaged_log_file_hides_no_entry_of_the_others() {
             .unwrap();
         let remains = Remains::read(copy.path()).unwrap();
         assert!(remains.lacks_entries && remains.may_hide_keys && remains.unread[0].contains(".wal"));
-        for number in [0, 89] {
-            assert!(lookup::key(&remains.state, sample::key_id(number)).unwrap().is_some());
-        }
+        assert!(lookup::key(&remains.state, sample::key_id(0)).unwrap().is_some());
+        let behind = remains.unapplied.keys.iter().find(|offered| offered.key.id == sample::key_id(89));
+        assert_eq!(behind.unwrap().key.state, KeyState::Disputed);
     }
+}
+
+/// The new data key may be in the gap, and then only the older row opens.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_behind_a_gap_replace_no_key_and_no_keyring() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::begin(dir.path(), small()).await;
+    node.escrow(0, 90).await;
+    let view = node.storage.state_store.view().unwrap();
+    let (key, keyring) = (lookup::key(&view, sample::key_id(0)).unwrap(), lookup::keyring(&view).unwrap());
+    let (mut resealed, mut rows) = (key.clone().unwrap(), Transaction::over(view));
+    resealed.sealed.key_version = 2;
+    rows.put(&resealed);
+    rows.put(&KeyringRecord { generation: 3, current_key_version: 2, age_file: vec![2] });
+    let entry = (LogPosition { term: 1, index: node.next }, Payload::Decision(rows.into_decision()).encode());
+    node.storage.log.append(vec![entry], drop).await.unwrap();
+    node.storage.log.sync().await.unwrap();
+
+    let copy = crash_copy(dir.path());
+    std::fs::remove_dir_all(copy.path().join("base")).unwrap();
+    let mut chunks = super::support::files(&copy.path().join("log"), |name| name.ends_with(".wal"));
+    chunks.sort();
+    std::fs::remove_file(&chunks[1]).unwrap();
+    let remains = Remains::read(copy.path()).unwrap();
+    assert_eq!(lookup::key(&remains.state, sample::key_id(0)).unwrap(), key);
+    assert_eq!(lookup::keyring(&remains.state).unwrap(), keyring);
+    assert_eq!(lookup::key(&remains.beyond_gaps.unwrap(), sample::key_id(0)).unwrap(), Some(resealed));
 }

@@ -407,8 +407,8 @@ async fn an_erasure_takes_the_log_before_it_off_the_disk_and_no_crash_meanwhile_
                     log.purge(LogPosition { term: 1, index }).await.unwrap();
                 }
             }
-            // Writes go on between the steps.
-            node.apply(&sample::reveal(node.next, 0)).await;
+            // Writes go on between the steps. A reveal of a stored key would write its row again.
+            node.apply(&sample::reveal(node.next, keys)).await;
             log.sync().await.unwrap();
             let (copy, expected) = (crash_copy(dir.path()), node.expected.clone());
             drop((log, state_store));

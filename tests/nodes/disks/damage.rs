@@ -216,10 +216,11 @@ async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
     damage_entry(&disk, MIDDLE);
     let (output, exported) = export(&test, &disk);
     refused(&output, 1, &["part of this disk cannot be read", "bytes are damaged", "keep this disk"]);
-    assert_eq!(missing(&exported, &kept, "a gap"), 1);
+    assert_eq!(missing(&exported, &kept, "a gap"), 0);
     assert!(!exported.contains_key(&key(PURGED).to_string()));
     assert_eq!(exported[&key(MOVED).to_string()]["machine"], "PC-RIGHT");
-    assert_eq!([1, 100].map(|n| exported[&key(n).to_string()]["state"].clone()), ["active", "disputed"]);
+    let states = [1, MIDDLE, 100].map(|n| exported[&key(n).to_string()]["state"].clone());
+    assert_eq!(states, ["active", "disputed", "disputed"]);
 }
 
 fn restore(test: &TestCluster, words: &[&str]) -> Output {

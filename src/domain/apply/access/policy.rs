@@ -26,7 +26,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, set: &SetPolicy) -> Result<R
     let is_earlier = legacy::ONE_SETTING_OF_USERS.holds(context.state)?;
     let mut wanted = if is_earlier { earlier::read(&set.policy) } else { Policy::from_json(&set.policy) }?;
     wanted.drop_unused_desk_groups();
-    // Serialised again, so that every replica and every record has the same text.
+    // Serialised again, so that every record has the same text.
     let policy = wanted.to_json();
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);

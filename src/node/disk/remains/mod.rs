@@ -4,8 +4,9 @@
 //! state. That includes entries that are not known to be committed: they may have been acknowledged. Entries before
 //! that state are never looked at, so they bring back nothing that was refused, moved or purged.
 //!
-//! Behind a gap in the log, entries are applied all the same, so that their purges and corrections count. But their rows
-//! may refer to rows that are missing, so their keys are uncertain.
+//! The rows behind a gap in the log may refer to rows that are missing, or be sealed under a data key that is. So they
+//! replace nothing in that state. Their keys are uncertain, and their purges and corrections count as those in
+//! fragments do.
 //!
 //! | file | contents |
 //! |---|---|
@@ -18,6 +19,7 @@ mod restore;
 use std::path::Path;
 
 use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::LostChange;
 use strongroom_store::StoreError;
@@ -32,13 +34,16 @@ use strongroom_values::ids::LogPosition;
 
 pub use self::fragments::Fragments;
 use super::cut_off::CutOff;
-use super::entries::{collect, include};
+use super::entries::{collect, collect_damaged, decoded, include};
 use super::journal::Journal;
 
 /// Everything that is readable on a disk.
 pub struct Remains {
-    /// The newest whole state, with every readable entry behind it.
+    /// The newest whole state, with the entries behind it up to the first gap.
     pub state: Transaction,
+    /// The same with the entries behind gaps, if there are any. It has their revocations, but may lack rows that others
+    /// refer to.
+    pub beyond_gaps: Option<Transaction>,
     /// The entry up to which `state` is exactly what the cluster had.
     pub position: Option<LogPosition>,
     /// The last membership up to there; only the `raft` module decodes it.
@@ -103,6 +108,7 @@ impl Remains {
         let applied = &states.newest.applied;
         Self {
             state: Transaction::over(states.newest.view.clone()),
+            beyond_gaps: None,
             position: applied.position,
             membership: applied.membership.clone().map(|(_, bytes)| bytes),
             lacks_entries: false,
@@ -187,9 +193,10 @@ impl Remains {
         for entry in &entries[behind..] {
             let is_next = entry.position.index == self.position.map_or(0, |last| last.index + 1);
             self.lacks_entries |= !is_next || (entry.follows_loss && self.position != start);
-            if let Err(why) = include(&mut self.state, entry.position, &entry.record)
-                && !std::mem::replace(&mut self.lacks_entries, true)
+            if !self.lacks_entries
+                && let Err(why) = include(&mut self.state, entry.position, &entry.record)
             {
+                self.lacks_entries = true;
                 self.unread.push(format!("log entry {} cannot be applied: {why}", entry.position.index));
             }
             if self.lacks_entries {
@@ -201,13 +208,33 @@ impl Remains {
                 self.membership = Some(bytes.to_vec());
             }
         }
+        if self.lacks_entries {
+            self.read_beyond_gaps(&entries[behind..]);
+        }
         let index = |position: Option<LogPosition>| position.map(|position| position.index);
         self.lacks_entries |= self.log.has_lost_end || index(self.log.last) > index(self.position);
         for (position, record) in self.log.damaged.iter().filter(|(position, _)| !is_applied(position)) {
-            collect(&mut self.damaged, *position, record);
+            collect_damaged(&mut self.damaged, *position, record);
         }
         self.damaged.dispute();
         self.log.entries = entries;
+    }
+
+    fn read_beyond_gaps(&mut self, entries: &[ScannedEntry]) {
+        let mut beyond = Transaction::over(self.states.newest.view.clone());
+        for entry in entries {
+            // One that fails is a gap like any other.
+            drop(include(&mut beyond, entry.position, &entry.record));
+        }
+        for (key, value) in beyond.written() {
+            // New keys are among the unapplied ones.
+            let is_new_key = decoded::<KeyRecord>(key, value)
+                .is_some_and(|key| !matches!(lookup::key(&self.state, key.id), Ok(Some(_))));
+            if !is_new_key {
+                self.fragments.add(key, value);
+            }
+        }
+        self.beyond_gaps = Some(beyond);
     }
 
     /// Reads the entries of the journal that the state has not recorded.

@@ -6,25 +6,16 @@ use strongroom_domain::reports::lookup;
 use strongroom_store::StoreError;
 use strongroom_store::remains::Repair;
 use strongroom_store::snapshot::SnapshotFile;
-use strongroom_store::transaction::Transaction;
 use uuid::Uuid;
 
 use super::{NO_DIRECTORY, Remains};
 use crate::disk::cut_off::CutOff;
-use crate::disk::entries::include;
 
 impl Remains {
     /// Writes the state at [`Remains::position`] to a snapshot in `folder`; `None` if no state is left. Blocks.
     pub fn snapshot(&self, folder: &Path) -> Result<Option<SnapshotFile>, StoreError> {
         let Some(position) = self.position else { return Ok(None) };
-        let newest = &self.states.newest;
-        // `self.state` also has the entries behind a gap.
-        let mut exact = Transaction::over(newest.view.clone());
-        let wanted = newest.applied.position.map_or(0, |start| start.index + 1)..=position.index;
-        for entry in self.log.entries.iter().filter(|entry| wanted.contains(&entry.position.index)) {
-            include(&mut exact, entry.position, &entry.record)?;
-        }
-        newest.snapshot(exact, position, folder).map(Some)
+        self.states.newest.snapshot(&self.state, position, folder).map(Some)
     }
 
     /// [Repairs](Repair) the directory, whose identity is `storage`. Entries behind [`Remains::position`] are given up,
@@ -40,7 +31,7 @@ impl Remains {
                 (one.generation, &one.age_file).cmp(&(other.generation, &other.age_file))
             });
             keyrings.dedup();
-            CutOff::of(&repair.directory).write(&unapplied)?;
+            CutOff::of(&repair.directory).write(log.last.unwrap_or_default(), &unapplied)?;
         }
         repair.finish(log, &states.newest, position).await
     }

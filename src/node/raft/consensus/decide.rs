@@ -1,6 +1,7 @@
 //! Runs the rules for a batch of commands, and turns their changes into one log entry. Only the leader does this, once.
 
 use std::borrow::Borrow;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::latest::Answer;
@@ -14,6 +15,7 @@ use strongroom_values::refusal::Refusal;
 
 /// An entry is closed by the command that brings its rows to this size. A small command may change large rows.
 const ENTRY_FULL_BYTES: usize = 1024 * 1024;
+const CRASHED: &str = "a bug in Strongroom has ended this request. Report it with the log of the leader";
 
 /// Decides `commands` on the state of `view`, for the log entry at `position`. Blocks.
 ///
@@ -21,7 +23,7 @@ const ENTRY_FULL_BYTES: usize = 1024 * 1024;
 /// command that fails or changes too much, so that such a command leaves no row and takes no other with it.
 ///
 /// # Errors
-/// [`StateError`] if the first command cannot read a row.
+/// [`StateError`] if the first command cannot read a row, or panics.
 pub fn decide(
     view: &View,
     position: LogPosition,
@@ -31,7 +33,8 @@ pub fn decide(
     // The commands share a cache, so that they decode the policy and the keyring only once.
     let (mut state, mut answers) = (Cached::new(&mut transaction), Vec::new());
     for command in commands {
-        let answer = command.borrow().apply(&mut state, position);
+        let answer = catch_unwind(AssertUnwindSafe(|| command.borrow().apply(&mut state, position)));
+        let answer = answer.unwrap_or_else(|_| Err(StateError(CRASHED.into())));
         let bytes = state.inner().changed_bytes();
         match answer {
             Ok(answer) if bytes <= DECISION_MAX_BYTES => answers.push(answer),

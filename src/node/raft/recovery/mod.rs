@@ -157,7 +157,7 @@ pub async fn survivor(opened: &Storage, storage: Uuid) -> Result<Survivor, NodeE
         leader: None,
         quorum_age_ms: None,
         unfit: opened.quarantine.current().map(|why| why.to_string()),
-        can_rebuild: opened.state_store.snapshots().newest().and_then(|file| file.position()) >= log.purged,
+        can_rebuild: opened.can_rebuild()?,
         in_doubt: opened.doubt.current().is_some() || opened.other_history.current().is_some(),
         membership: opened.last_membership().await?.as_ref().map(known_membership).unwrap_or_default(),
     })

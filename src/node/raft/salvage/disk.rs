@@ -36,10 +36,18 @@ impl Disk {
         if level > FeatureLevel::SUPPORTED {
             return Err(StopReason::FeatureLevel { level, supported: FeatureLevel::SUPPORTED }.into());
         }
-        let (mut cluster, current) = (lookup::cluster(&remains.state)?, lookup::keyring(&remains.state)?);
+        let latest = remains.beyond_gaps.as_ref().unwrap_or(&remains.state);
+        let (mut cluster, current) = (lookup::cluster(latest)?, lookup::keyring(latest)?);
+        if let Some(error) =
+            remains.beyond_gaps.iter().flat_map(|rows| ChangeReader::all(rows)).find_map(Result::err)
+        {
+            let why = "some revocations and reveals in the log refer to entries that are missing";
+            remains.unread.push(format!("{why}, and cannot be read: {error}"));
+        }
         let mut others =
             [&remains.unapplied.keyrings[..], &remains.damaged.keyrings, &remains.fragments.keyrings]
                 .concat();
+        others.extend(lookup::keyring(&remains.state)?);
         for other in remains.other_states() {
             cluster = cluster.or(lookup::cluster(other)?);
             others.extend(lookup::keyring(other)?);
@@ -90,6 +98,8 @@ impl Disk {
         for other in self.remains.other_states() {
             needs.extend(needs_of(other, keys.clone())?);
         }
+        // Where this fails, the keys must still get through.
+        needs.extend(self.remains.beyond_gaps.iter().flat_map(|rows| needs_of(rows, keys.clone())).flatten());
         for key in keys.filter(|key| self.loose_keys.is_only_in_log(key)) {
             needs.extend(need_of_logged(&self.remains.state, key)?);
         }
@@ -100,7 +110,10 @@ impl Disk {
     pub fn changes(&self) -> impl Iterator<Item = Result<Vec<LostChange>, NodeError>> {
         let Self { remains, .. } = self;
         let of_others = remains.other_states().flat_map(|state| ChangeReader::all(state));
-        let of_states = ChangeReader::all(&remains.state).chain(of_others);
+        // An error among these was reported when the disk was opened.
+        let beyond_gaps =
+            remains.beyond_gaps.iter().flat_map(|rows| ChangeReader::all(rows)).take_while(Result::is_ok);
+        let of_states = beyond_gaps.chain(ChangeReader::all(&remains.state)).chain(of_others);
         let pages = of_states.map(|page| Ok(page?)).chain([Ok(remains.changes.clone())]);
         [self.change_of_authority()].into_iter().chain(pages)
     }

@@ -13,6 +13,7 @@ use strongroom_domain::apply::{missing, salvaged};
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::keys::{KeyRecord, MachineKey};
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{State, StateError, StateExt as _};
 use strongroom_values::ids::KeyId;
@@ -43,7 +44,14 @@ impl LooseKeys {
         let mut loose_keys = Self::default();
         for (found_in, key) in doubtful(remains)? {
             take_out(&mut remains.state, &key)?;
-            loose_keys.add(found_in, alone(key));
+            // The entries behind a gap have the correction itself, unless its data key is lost.
+            let later = remains.beyond_gaps.as_ref().and_then(|rows| lookup::key(rows, key.id).ok()?);
+            let is_correction =
+                |later: &KeyRecord| later.fingerprint == key.fingerprint && later.machine != key.machine;
+            match later.filter(|later| is_correction(later) && keyrings.open_key(later).is_ok()) {
+                Some(later) => loose_keys.add(FoundIn::State, alone(later)),
+                None => loose_keys.add(found_in, alone(key)),
+            }
         }
         let rows = std::mem::take(&mut remains.fragments.keys);
         let state = &remains.state;
@@ -149,7 +157,7 @@ impl LooseKeys {
     }
 }
 
-/// The keys of the state that entries behind a gap have stored, or that other files know more about.
+/// The keys of the state that entries behind a gap, or other files, know more about.
 fn doubtful(remains: &Remains) -> Result<Vec<(FoundIn, KeyRecord)>, StateError> {
     let Remains { state, fragments, lacks_entries, .. } = remains;
     let (exact, mut keys) = (remains.position.map(|position| position.index), Vec::new());
@@ -165,9 +173,7 @@ fn doubtful(remains: &Remains) -> Result<Vec<(FoundIn, KeyRecord)>, StateError> 
             let mut versions = fragments.keys.get(&key.id).into_iter().flatten();
             let was_out_of_use = *lacks_entries
                 && versions.any(|other| other.state.is_disputed_or_withdrawn() && other.state > key.state);
-            if *lacks_entries && Some(key.position.index) > exact {
-                keys.push((FoundIn::Log, KeyRecord { state: disputed(key.state), ..key }));
-            } else if was_refiled {
+            if was_refiled {
                 keys.push((FoundIn::Row, KeyRecord { state: disputed(key.state), ..key }));
             } else if was_out_of_use {
                 keys.push((FoundIn::Row, key));

@@ -181,7 +181,7 @@ async fn carry_out(
             return Err(error);
         }
     };
-    let node = end_quarantine(node, config).await?;
+    let node = open_to_write(node, config).await?;
     let RecoveryNote { cluster, .. } = match plan.begun {
         Some(note) => note,
         None => begin(&node, previous, plan.survey).await?,
@@ -206,8 +206,7 @@ async fn open_existing(config: &Config) -> Result<StoppedNode, ServerError> {
     }
     let Claimed { tls, directory, key, options, storage } = claim(config)?;
     // Only what this node has counts. A normal start would fetch a lost state from other members.
-    let storage = crate::disk::open(&directory, storage).await?;
-    storage.replay_committed().await?;
+    let storage = crate::disk::open_to_inspect(&directory, storage).await?;
     Ok(Claimed { tls, directory, key, options, storage })
 }
 
@@ -323,15 +322,16 @@ async fn run_alone(
     Ok(recovered)
 }
 
-/// Rebuilds the state of a quarantined node from its snapshot and its log, which a quarantine does not doubt.
-async fn end_quarantine(node: StoppedNode, config: &Config) -> Result<StoppedNode, ServerError> {
-    if node.storage.quarantine.current().is_none() {
-        return Ok(node);
-    }
+/// Opens the storage again, to write to it. Rebuilds the state of a quarantined node from its snapshot and its log, which
+/// a quarantine does not doubt.
+async fn open_to_write(node: StoppedNode, config: &Config) -> Result<StoppedNode, ServerError> {
+    let is_quarantined = node.storage.quarantine.current().is_some();
     let StoppedNode { tls, directory, key, options, storage } = node;
     storage.close().await?;
     drop(storage);
-    replaced::set_database_aside(&directory)?;
+    if is_quarantined {
+        replaced::set_database_aside(&directory)?;
+    }
     let storage = crate::disk::open(&directory, storage_options(config, &options.metrics)).await?;
     storage.replay_committed().await?;
     storage.quarantine.lift()?;

@@ -111,7 +111,7 @@ impl LogWriter {
             machines_in(batch) <= IN_PLACE_MACHINES_MAX && self.replica.storage().state_store.reads_at_once();
         let done =
             if is_short { self.replica.storage().blocking.run(work).await } else { run_blocking(work).await };
-        match done.map_err(|panic| WriteError::Undecidable(panic.to_string()))? {
+        match done.map_err(|panic| WriteError::Failed(panic.to_string()))? {
             Ok(draft) => Ok(draft),
             Err(error) => Err(self.give_up(&error).await),
         }
@@ -124,8 +124,9 @@ impl LogWriter {
         if error.0.downcast_ref().is_some_and(StoreError::is_of_the_database) {
             self.replica.storage().state_store.distrust(error.to_string());
             drop(self.replica.raft().shutdown().await);
+            return WriteError::Failed(error.to_string());
         }
-        WriteError::Undecidable(error.to_string())
+        WriteError::Undecidable(error.0.to_string())
     }
 }
 
