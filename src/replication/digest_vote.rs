@@ -1,7 +1,7 @@
 //! Decides whether a node's state is right, by comparing its digests with those of the voters at
 //! the same index.
 //!
-//! This module is pure; [`divergence`](super::divergence) collects the digests.
+//! This module is pure; its caller collects the digests.
 //!
 //! - Only voters count. Learners are filled from a snapshot of the leader, so any number of them would repeat
 //!   the fault of one voter. A learner still compares its own state with the voters. A voter counts itself.

@@ -287,7 +287,7 @@ impl StoreError {
         move |source| Self::Io { action, path: path.to_owned(), source }
     }
 
-    /// For bytes by [`format`](self::format) that a newer release wrote.
+    /// For bytes by [`format`](mod@format) that a newer release wrote.
     pub fn newer(path: &Path, what: &'static str, found: u8) -> Self {
         Self::Newer { path: path.to_owned(), what, found: found.into(), supported: format::VERSION.into() }
     }

@@ -39,7 +39,7 @@ impl View {
     /// not be committed.
     ///
     /// # Errors
-    /// [`StoreError::Entry`] if one does not [follow](check_follows) the one before it.
+    /// [`StoreError::Entry`] if one does not follow the one before it.
     pub fn after(
         mut self,
         entries: impl IntoIterator<Item = (LogPosition, Payload)>,

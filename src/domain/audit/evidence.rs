@@ -112,7 +112,7 @@ impl<T: Serialize> BoundedList<T> {
 pub struct ListedRecord {
     /// The fields of its line in an export.
     pub record: Value,
-    /// See [`approver`](super::context::approver).
+    /// See [`approver_of`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approver: Option<String>,
     /// The policy that it replaced, if the trail still has that.

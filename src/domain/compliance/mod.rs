@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`policy`] | the compliance policy |
 //! | [`groups`] | its settings for groups of machines |
-//! | [`Requirements`] | what it demands of one machine |
+//! | [`requirements`] | what it demands of one machine |
 //! | [`exemption`] | exemptions from it |
 //! | [`verdict`](mod@verdict) | the status of a machine, with the reasons |
 //! | [`findings`](mod@findings) | conflicts between keys and compliance |

@@ -1,6 +1,6 @@
 //! The checks of a reveal: whether a caller may see a key.
 //!
-//! `judge` reads the state, the policy and the request, and changes nothing; [`decide`] is its released form. Apply and
+//! `judge` reads the state, the policy and the request, and changes nothing. Apply and
 //! a node that has lost its quorum run the same checks, in this order, and the first one that fails gives the answer:
 //! role, key, scope, user, kind of secret, limits, approval. The check of the user asks the decision
 //! (`access::decision`). The text of a refusal reveals no more about a key or its computer than the caller may know.

@@ -6,7 +6,6 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | [`words`] | the words that documents, rows and reports share |
 //! | [`codes`] | MBAM's codes for why a volume does not comply |
 //! | [`facts`] | the report of a device as a JSON document, with its schema and limits |
 //! | [`state`] | the part of a report whose changes are kept |
