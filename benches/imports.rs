@@ -32,7 +32,7 @@ const PAGES: [(&str, &str); 4] = [
 const VISITS: usize = 21;
 /// How often `status` is run.
 const STATUS_RUNS: u32 = 100;
-/// The time for a new node to raise its feature level, which differs between builds.
+/// The time that a new node needs for its first background work, which differs between builds.
 const SETTLING: Duration = Duration::from_secs(3);
 
 /// What imports cost one node, and how its pages grow with the fleet.

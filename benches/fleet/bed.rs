@@ -104,7 +104,6 @@ impl Bed {
     async fn load(&self, cluster: TempDir, postgres: TempDir) -> (TestCluster, Postgres) {
         let Size { machines, reported } = self.size;
         let test = running::form(common::program(), cluster, CONFIG).await;
-        running::takes_compliance(&test).await;
         fill::machines(&test, machines).await.show("machines imported");
         fill::keys(&test, machines).await.show("keys imported");
         fill::documents(&test, machines, reported).await.show("documents taken");

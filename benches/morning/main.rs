@@ -21,10 +21,7 @@ use strongroom_benches::headline::Headline;
 use strongroom_benches::load::Client as _;
 use strongroom_benches::meter::Meter;
 use strongroom_benches::ours::{EscrowClient, Ours};
-use strongroom_benches::running;
-use strongroom_domain::state::features::FeatureLevel;
-use strongroom_protocol::proto::StatusResponse;
-use strongroom_testing::{ALL, SOON, program};
+use strongroom_testing::program;
 
 /// The allocator of the program, so that the clients are not slower than necessary.
 #[global_allocator]
@@ -112,8 +109,6 @@ async fn main() {
     let parts = if arguments.only.is_empty() { Part::value_variants() } else { &arguments.only[..] };
     for part in parts {
         let ours = Ours::start(OURS, program(), disk.directory(), "").await;
-        let is_raised = |status: &StatusResponse| status.feature_level >= FeatureLevel::SUPPORTED.0;
-        ours.test.cluster.wait_for("the feature level", SOON, &ALL, is_raised).await.expect("raised");
         match part {
             Part::Crowds => Box::pin(crowds::show(ours, &arguments, &mut headline)).await,
             Part::Bulk => Box::pin(bulk::show(&ours, &arguments, &mut headline)).await,
@@ -136,7 +131,6 @@ async fn with_other(ours: Ours, arguments: &Arguments, disk: &Disk) -> Vec<Ours>
     let mut builds = vec![ours];
     if let Some(program) = &arguments.against {
         let other = Ours::start(&program.display().to_string(), program.clone(), disk.directory(), "").await;
-        running::takes_compliance(&other.test).await;
         builds.push(other);
     }
     builds

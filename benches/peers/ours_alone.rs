@@ -231,7 +231,6 @@ async fn show_failovers(ours: &mut Ours) {
 pub async fn snapshots_under_load(disk: &Disk, machines: u64) {
     let ours = Ours::start(OURS, crate::common::program(), disk.directory(), SNAPSHOTS_OFTEN).await;
     let test = &ours.test;
-    running::takes_compliance(test).await;
     ours.fill(machines).await;
     test.cluster.wait_settled(&ALL).await.expect("settled");
 

@@ -40,7 +40,6 @@ pub struct Device {
 
 /// So many devices.
 pub async fn devices(ours: &Ours, count: usize, visit: Visit) -> Vec<Device> {
-    running::takes_compliance(&ours.test).await;
     let address = |id| ours.test.cluster.layout().node(id).expect("a node").api_address();
     let endpoints = Vec::from(ALL.map(|id| address(id).parse().expect("an address")));
     let mut devices = Vec::new();

@@ -3,12 +3,10 @@
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::LocalCluster;
-use strongroom_protocol::proto::StatusResponse;
 use tempfile::TempDir;
 
-use crate::common::{self, ALL, SOON, TestCluster};
+use crate::common::{self, TestCluster};
 
 /// A cluster of `program` in `dir`, with additional lines in the configuration of its nodes.
 pub async fn form(program: PathBuf, dir: TempDir, config: &str) -> TestCluster {
@@ -16,12 +14,6 @@ pub async fn form(program: PathBuf, dir: TempDir, config: &str) -> TestCluster {
         LocalCluster::open_or_create(dir.path(), &common::plan(config), program).expect("a layout");
     cluster.form().await.expect("a cluster forms");
     TestCluster { cluster, dir }
-}
-
-/// Waits until the cluster accepts compliance reports.
-pub async fn takes_compliance(test: &TestCluster) {
-    let allowed = |status: &StatusResponse| status.feature_level >= FeatureLevel::COMPLIANCE.0;
-    test.cluster.wait_for("the feature level", SOON, &ALL, allowed).await.expect("raised");
 }
 
 /// Milliseconds since 1970.

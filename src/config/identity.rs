@@ -5,17 +5,13 @@ use std::path::{Path, PathBuf};
 
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
-use strongroom_domain::state::features::FeatureLevel;
 
-use super::Upgrade;
 use super::read::FieldReader;
 
 /// The name of the identity in the data directory.
 const FILE_NAME: &str = "identity.key";
-/// Its name in releases before 0.2.0, which look for no other.
+/// Its name in releases before 0.2.0.
 const OLD_FILE_NAME: &str = "node.key";
-/// The last feature level of those releases.
-const OLD_NAME_LEVEL: FeatureLevel = FeatureLevel(11);
 
 /// A node's private identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +26,7 @@ pub struct IdentityFile {
 }
 
 impl IdentityFile {
-    pub(super) fn read(reader: &mut FieldReader<'_>, data_dir: &Path, upgrade: &Upgrade) -> Self {
+    pub(super) fn read(reader: &mut FieldReader<'_>, data_dir: &Path) -> Self {
         let (file, command) = (reader.path("identity.node_key"), reader.command("identity.command"));
         if file.is_some() && !command.is_empty() {
             reader.refuse(
@@ -38,10 +34,8 @@ impl IdentityFile {
                 "Set either identity.command or identity.node_key, not both. Remove one of them.",
             );
         }
-        // A node that is held at an old level must still start after a downgrade.
-        let name = if upgrade.feature_level() <= OLD_NAME_LEVEL { OLD_FILE_NAME } else { FILE_NAME };
         Self {
-            node_key: file.or_else(|| Self::found_in(data_dir)).unwrap_or_else(|| data_dir.join(name)),
+            node_key: file.or_else(|| Self::found_in(data_dir)).unwrap_or_else(|| data_dir.join(FILE_NAME)),
             command,
             accept_plain_file: reader.switch("identity.accept_plain_file"),
         }
@@ -58,7 +52,7 @@ impl IdentityFile {
     }
 }
 
-/// Leaves out the settings that are not in use: older releases refuse them.
+/// Leaves out the settings that are not in use: `node_key` and `command` exclude each other.
 impl Serialize for IdentityFile {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut section = to.serialize_map(None)?;

@@ -67,6 +67,7 @@ const ELECTION_MS: RangeInclusive<u64> = 30..=120_000;
 /// From 1 MiB to 64 GiB.
 const SNAPSHOT_LOG_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 36;
 const LOG_ENTRIES: RangeInclusive<u64> = 1..=100_000_000;
+/// The levels of old releases are valid here, so that a node can explain what its hold means for the upgrade.
 const FEATURE_LEVELS: RangeInclusive<u64> = 1..=FeatureLevel::SUPPORTED.0 as u64;
 /// A follower may miss two heartbeats before it calls an election.
 const HEARTBEATS_PER_ELECTION: u64 = 3;
@@ -203,17 +204,24 @@ impl RaftSettings {
 /// A node's behaviour during an upgrade of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Upgrade {
-    /// The highest feature level that this node claims to support: from 1 up to that of its release, which is
-    /// the default.
+    /// The highest feature level that this node claims to support. The default is that of its release. A node
+    /// does not start with a level below [`FeatureLevel::FIRST`].
     ///
     /// The cluster's level rises for good as soon as every member supports a higher one, and then an older
     /// release no longer starts. To keep a downgrade possible, set this on all nodes before an upgrade, and
-    /// remove it once the newer release has proved itself. Until then, the newer commands are refused.
+    /// remove it once the newer release has proved itself. Until then, no row is stored in a newer format.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_feature_level: Option<u64>,
 }
 
 impl Upgrade {
+    /// Whether the `text` of a node's file holds a level of release 0.4.0 or earlier, whatever else is wrong with it.
+    pub fn holds_old_level(text: &str) -> bool {
+        let held =
+            || text.parse::<toml::Table>().ok()?.get("upgrade")?.get("hold_feature_level")?.as_integer();
+        held().is_some_and(|level| level < FeatureLevel::FIRST.0.into())
+    }
+
     /// The highest feature level that this node claims to support.
     pub fn feature_level(&self) -> FeatureLevel {
         let held = self.hold_feature_level.and_then(|level| u32::try_from(level).ok());
@@ -259,7 +267,7 @@ impl Config {
         };
         let web = reader.has_section("web").then(|| WebSettings::read(reader, &listen, &advertise));
         let backup = reader.has_section("backup").then(|| BackupSettings::read(reader, &data_dir));
-        let identity = IdentityFile::read(reader, &data_dir, &upgrade);
+        let identity = IdentityFile::read(reader, &data_dir);
         Self {
             cluster: cluster.unwrap_or_else(|| "unknown".parse().expect("a name by construction")),
             node_id,

@@ -103,8 +103,8 @@ fn a_quorum_timeout_shorter_than_an_election_causes_a_warning() {
 #[test]
 fn the_feature_level_is_that_of_the_release_unless_it_is_held() {
     assert_eq!(parse(MINIMAL).unwrap().upgrade.feature_level(), FeatureLevel::SUPPORTED);
-    let held = parse(&with("upgrade", "hold_feature_level = 1")).unwrap();
-    assert_eq!(held.upgrade.feature_level(), FeatureLevel::FIRST);
+    let held = parse(&with("upgrade", "hold_feature_level = 14")).unwrap();
+    assert_eq!(held.upgrade.feature_level(), FeatureLevel(14));
 }
 
 #[test]
@@ -204,8 +204,8 @@ fn every_problem_names_its_field_and_the_expected_value() {
         ("raft", "election_max_ms = 120001", "raft.election_max_ms", "to 120000"),
         ("raft", "snapshot_log_bytes = 1048575", "raft.snapshot_log_bytes", "from 1048576"),
         ("raft", "keep_entries = true", "raft.keep_entries", "not true"),
-        ("upgrade", "hold_feature_level = 0", "upgrade.hold_feature_level", "from 1 to 14, not 0"),
-        ("upgrade", "hold_feature_level = 15", "upgrade.hold_feature_level", "from 1 to 14, not 15"),
+        ("upgrade", "hold_feature_level = 0", "upgrade.hold_feature_level", "from 1 to 15, not 0"),
+        ("upgrade", "hold_feature_level = 16", "upgrade.hold_feature_level", "from 1 to 15, not 16"),
     ];
     for (section, line, field, expected) in cases {
         let found = problems(&with(section, line));

@@ -22,7 +22,6 @@
 //! | [`machines`] | machines, and what devices and imports say about them |
 //! | [`policy`] | which role may do what, and the policy of reveals |
 //! | [`cluster`] | members, the keyring, backups, and the clusters that this one has replaced |
-//! | `legacy` | the rules of earlier feature levels, by which old logs replay |
 //! | [`state`] | tables and rows, feature levels, and how stored types grow |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -35,7 +34,6 @@ pub mod command;
 pub mod compliance;
 pub mod keys;
 pub mod latest;
-mod legacy;
 pub mod machines;
 pub mod policy;
 pub mod reports;

@@ -26,7 +26,6 @@ use crate::command::{
 use crate::latest;
 use crate::machines::reported::MachineReport;
 use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
 use crate::state::memory::Memory;
 use crate::state::{Row, State, StateError};
@@ -37,14 +36,17 @@ pub struct TestReplica {
     pub index: u64,
 }
 
+impl Default for TestReplica {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl TestReplica {
-    /// A cluster at this feature level.
-    pub fn new(level: FeatureLevel) -> Self {
+    /// A new cluster.
+    pub fn new() -> Self {
         let mut replica = Self { state: Memory::new(), index: 0 };
-        for action in [initialize(1), Action::RaiseFeatureLevel(level)] {
-            let reply = replica.apply(Role::Node, action);
-            assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
-        }
+        assert_eq!(replica.apply(Role::Node, initialize(1)), Reply::Initialized);
         replica
     }
 
@@ -273,11 +275,6 @@ impl From<Source> for latest::Source {
             source
         }
     }
-}
-
-/// `command` as the log of a cluster before level 13 has it, with its credential as text.
-pub fn logged(command: &Command) -> latest::StoredCommand<'_> {
-    command.stored(FeatureLevel::VERSION_0_2)
 }
 
 /// Whether the hash of `record` is that of its text, which a program can check without knowing the event.

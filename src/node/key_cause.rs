@@ -1,7 +1,7 @@
 //! Explains to people why somebody does not get a key, and what resolves it.
 //!
-//! The log and the audit trail store only a coarse [`Reason`], whose text can never change. So a node finds the exact [`Cause`] again
-//! from its own state. The words are in `key_cause.toml`.
+//! The log and the audit trail store only a coarse [`Reason`]. So a node finds the exact [`Cause`] again from its
+//! own state. The words are in `key_cause.toml`.
 
 use std::sync::LazyLock;
 

@@ -1,7 +1,7 @@
-//! Displays the texts that the state machine stores.
+//! Makes the commands in the texts of the rules safe to paste.
 //!
-//! Those texts are hashed into the audit trail, so the names in their commands have to stay unquoted there. Nothing that
-//! this module returns may be stored.
+//! Those texts are stored in replies and audit records, with their names unquoted: how a name is quoted depends on the
+//! shell of the reader.
 
 use std::fmt::Display;
 
@@ -10,7 +10,7 @@ use strongroom_values::refusal::Refusal;
 
 const OPENING: &str = "`strongroom ";
 
-/// The commands of `domain/` and its `frozen.txt` that name a computer or a user.
+/// The commands of `domain/` that name a computer or a user.
 const COMMANDS: [&str; 11] = [
     "enrolment create --machine {}",
     "key move {} --to {}",
@@ -32,9 +32,7 @@ pub fn message(refusal: &Refusal) -> String {
 
 /// A `stored` text whose commands are safe to paste.
 pub fn with_quoted_commands(stored: &str) -> String {
-    // Up to feature level 12, a stored text has the former name of this command.
-    let stored = stored.replace("`strongroom key restore ", "`strongroom key accept ");
-    let (mut text, mut rest) = (String::new(), stored.as_str());
+    let (mut text, mut rest) = (String::new(), stored);
     while let Some((before, after)) = rest.split_once(OPENING) {
         // A user's name may contain a backtick, and no stored text has another command after such a name.
         let end = if after.starts_with("person ") { after.rfind('`') } else { after.find('`') };
@@ -68,7 +66,6 @@ mod tests {
     fn names_are_quoted_only_in_commands() {
         for (stored, displayed) in [
             ("A&B: `strongroom machine show A&B` lists", r#"A&B: `strongroom machine show "A&B"` lists"#),
-            ("`strongroom key restore 1`", "`strongroom key accept 1`"),
             ("`strongroom machine rename A$B -C`", r#"`strongroom machine rename -- 'A$B' "-C"`"#),
             (
                 r"`strongroom person release 'CORP\o'neil'`, so",

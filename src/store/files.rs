@@ -59,6 +59,11 @@ pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+/// Makes it durable that `path` was created, renamed or removed.
+pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), sync_dir)
+}
+
 /// Creates a file for the owner only; an existing file of that name is emptied.
 pub(super) fn create_file(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(true).write(true).read(true).mode(FILE_MODE).open(path)

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::database::Database;
 use super::database_dir::{DatabaseDir, REPLACED};
 use super::directory::DataDir;
-use super::files::{entries, sync_dir, unless_gone};
+use super::files::{entries, sync_parent, unless_gone};
 use super::shared::{OpenDatabase, SharedState};
 use super::view::{View, short_key};
 use super::{StoreError, removal};
@@ -102,7 +102,7 @@ pub fn take_replacement(directory: &DataDir) -> Result<(), StoreError> {
     let taken = match (replacement.exists(), snapshots.exists()) {
         (false, _) => Ok(()),
         (true, true) => give_up(&replacement),
-        (true, false) => fs::rename(&replacement, &snapshots).and_then(|()| sync_dir(directory.path())),
+        (true, false) => fs::rename(&replacement, &snapshots).and_then(|()| sync_parent(&snapshots)),
     };
     taken.map_err(StoreError::io("moving", &replacement))
 }
@@ -112,6 +112,6 @@ fn give_up(path: &Path) -> io::Result<()> {
     let aside = path.with_extension(GIVEN_UP);
     fs::remove_dir_all(&aside).or_else(unless_gone)?;
     fs::rename(path, &aside).or_else(unless_gone)?;
-    path.parent().map_or(Ok(()), sync_dir)?;
+    sync_parent(path)?;
     fs::remove_dir_all(&aside).or_else(unless_gone)
 }

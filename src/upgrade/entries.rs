@@ -1,18 +1,26 @@
 //! The log entries of releases up to 0.4.0. They hold commands, which every replica has executed for itself.
 
-use bytes::Buf as _;
-use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
+use bytes::{Buf as _, Bytes};
+use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey, disputed};
+use strongroom_domain::apply::unchecked;
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::filing::Filing;
-use strongroom_domain::command::{Action, Command, Escrow, SalvagedKey};
-use strongroom_domain::latest::{AddedAction, StoredCommand};
-use strongroom_domain::state::cache::Cached;
+use strongroom_domain::command::{Action, Command, Escrow, Reply, SalvagedKey};
+use strongroom_domain::latest::{AddedAction, Credential, StoredCommand};
+use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::{RowsExt as _, StateError};
+use strongroom_rows::{Tables, TablesMut};
 use strongroom_store::StoreError;
 use strongroom_store::format::{self, FormatError};
-use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::LogPosition;
 use strongroom_values::key_state::KeyState;
+
+use crate::levels::LEVEL_OF_0_4;
 
 /// The version and the kind of such a log record. At least one command follows, each behind a length of four bytes.
 const HEADER: &[u8] = &[1, 1];
@@ -30,16 +38,33 @@ impl<'a> OldEntry<'a> {
         record.strip_prefix(HEADER).map(|body| Self { position, body })
     }
 
-    /// Executes its commands.
+    /// Executes its commands by today's rules. `state` must have been [converted](crate::converted).
+    ///
+    /// The log does not say what the old node answered. `level` is the feature level that it had, and follows the raises in
+    /// the log. At level 14 today's rules decide as that node did, though a denial may have other words, and so its audit
+    /// record another hash. Below it, the old node may have granted what today's rules refuse. Then a reveal is recorded
+    /// as shown, and a key is stored as disputed. Anything else stays refused.
     ///
     /// # Errors
     /// [`StoreError::Entry`] if it does not decode; [`StoreError::State`] if `state` cannot be read.
-    pub fn execute(self, state: &mut Transaction) -> Result<(), StoreError> {
+    pub fn execute(self, state: &mut impl TablesMut, level: &mut FeatureLevel) -> Result<(), StoreError> {
         let undecodable =
             |error: FormatError| StoreError::Entry { index: self.position.index, reason: error.to_string() };
-        let mut state = Cached::new(state);
         for bytes in self.encoded_commands().map_err(undecodable)? {
-            decode(bytes).map_err(undecodable)?.apply(&mut state, self.position)?;
+            let command = decode(bytes).map_err(undecodable)?;
+            if let Some(&Action::RaiseFeatureLevel(raised)) = command.action.released() {
+                // The state has a higher level by now. Without the record, all later ones would get other numbers.
+                let reply = command.apply(state, self.position)?.reply;
+                if matches!(reply, Reply::FeatureLevel(_)) && raised > *level {
+                    *level = raised;
+                    let event = AuditEvent::FeatureLevelRaised { level: raised };
+                    unchecked::audit(state, self.position, &command, event.into())?;
+                }
+            } else if *level == LEVEL_OF_0_4 {
+                command.apply(state, self.position)?;
+            } else {
+                execute_generously(state, self.position, &with_trust(command))?;
+            }
         }
         Ok(())
     }
@@ -63,7 +88,94 @@ impl<'a> OldEntry<'a> {
 }
 
 fn decode(bytes: &[u8]) -> Result<Command, FormatError> {
-    format::decode(bytes).map(StoredCommand::into_command)
+    let mut command = format::decode(bytes).map(StoredCommand::into_command)?;
+    // Up to level 12, the credential is text behind the caller's address.
+    if command.source.credential == Credential::Unstated {
+        command.source = command.source.to_released().parsed();
+    }
+    Ok(command)
+}
+
+/// Up to level 12, an agent or an importer without a credential had a certificate that was issued by hand.
+fn with_trust(mut command: Command) -> Command {
+    if command.lacks_credential() {
+        command.source.credential = Credential::IssuedByHand;
+    }
+    command
+}
+
+/// Executes `command`, and keeps the reveal or the keys that today's rules refuse.
+fn execute_generously(
+    state: &mut impl TablesMut,
+    position: LogPosition,
+    command: &Command,
+) -> Result<(), StateError> {
+    // Every release has refused all commands for another cluster.
+    if lookup::cluster(state)?.is_none_or(|cluster| cluster.name != command.by.cluster) {
+        return command.apply(state, position).map(drop);
+    }
+    if let Grown::Released(Action::Reveal(reveal)) | Grown::Added(AddedAction::Escalate(reveal)) =
+        &command.action
+        && !matches!(command.apply(&mut DryRun(state), position)?.reply, Reply::Revealed(_))
+        && unchecked::record_as_shown(state, position, command, reveal)?
+    {
+        return Ok(());
+    }
+    let (keys, reply) = (keys_in(command, position), command.apply(state, position)?.reply);
+    // Every release that has this command has asked for the sealings too, and has then proposed it again.
+    let is_first_round =
+        matches!((command.action.released(), &reply), (Some(Action::Filing(..)), Reply::NeedsSealing(_)));
+    if is_first_round || matches!(reply, Reply::Escrowed(_)) {
+        return Ok(());
+    }
+    keys.into_iter().try_for_each(|offered| keep_as_disputed(state, position, command, offered))
+}
+
+/// Stores a key of `command` that is still missing, unless no release would have accepted it.
+fn keep_as_disputed(
+    state: &mut impl TablesMut,
+    position: LogPosition,
+    command: &Command,
+    mut offered: UnappliedKey,
+) -> Result<(), StateError> {
+    let operation = if offered.is_salvaged { Operation::Salvage } else { Operation::Escrow };
+    // Every release that could replace the data key has made the sender seal such a key again.
+    let current = state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    if !allows(command.by.role, operation) || !offered.key.is_sealed_under(current) {
+        return Ok(());
+    }
+    offered.key.state = disputed(offered.key.state);
+    // A secret is sealed for its id, so it cannot be stored under another one. No release has acknowledged a key whose id
+    // was taken without having it sealed again.
+    if lookup::key(state, offered.key.id)?.is_some() {
+        return Ok(());
+    }
+    offered.judged(state)?.map_or(Ok(()), |found| unchecked::keep_key(state, position, command, &found))
+}
+
+/// Rows that forget what is written to them, to learn the answer to a command.
+struct DryRun<'a>(&'a dyn Tables);
+
+impl Tables for DryRun<'_> {
+    fn get(&self, table: u8, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        self.0.get(table, key)
+    }
+
+    fn range(
+        &self,
+        table: u8,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        self.0.range(table, prefix, after, limit)
+    }
+}
+
+impl TablesMut for DryRun<'_> {
+    fn set(&mut self, _: u8, _: &[u8], _: &dyn Fn(&mut Vec<u8>)) {}
+
+    fn unset(&mut self, _: u8, _: &[u8]) {}
 }
 
 /// The keys as `command` would have stored them, unless it was refused.

@@ -32,7 +32,9 @@ pub fn read<T: DeserializeOwned>(root: &str, whole: &str, text: &str) -> Result<
         let field = if check_is_none("", name).is_ok() { shortened(field) } else { whole.to_owned() };
         Invalid::new(field, format!("{FAULT_PREFIX}{}", fault(error.inner())))
     })?;
-    reader.end().map_err(|_| Invalid::new(whole, "one JSON object and nothing after it"))?;
+    let problem = "There is more text after the end of the JSON object. Remove it, and check for a closing brace \
+                   that comes too early.";
+    reader.end().map_err(|_| Invalid::new(whole, problem))?;
     Ok(value)
 }
 
@@ -55,7 +57,14 @@ pub fn unreadable(field: impl Into<String>, fault: &str) -> Invalid {
     if let Some((name, expected)) = fault.split_once(": ")
         && name.bytes().all(|letter| letter.is_ascii_lowercase() || letter == b'_')
     {
-        return Invalid::new(field, format!("The value is not valid. Expected {expected}."));
+        let (said, place) = expected.split_at(expected.rfind(" at line ").unwrap_or(expected.len()));
+        // A complete explanation gets the place at the end of its first sentence.
+        let problem = match said.strip_suffix('.').map(|said| said.split_once(". ").unwrap_or((said, ""))) {
+            Some((first, "")) => format!("{first}{place}."),
+            Some((first, advice)) => format!("{first}{place}. {advice}."),
+            None => format!("The value is not valid. Expected {expected}."),
+        };
+        return Invalid::new(field, problem);
     }
     let advice = [
         ("expected a string", " Put the value in double quotation marks."),
@@ -139,7 +148,7 @@ mod tests {
             (format!(r#"{{"list": [], "number": "{PASSWORD}, expected u8"}}"#), "number", "a whole number"),
             (format!(r#"{{"{PASSWORD}": 1}}"#), "document", "unknown field, expected one of `list`"),
             (format!(r#"{{"list": [], "part": "{PASSWORD}"}}"#), "part", "expected an object"),
-            (format!(r#"{{"list": [], "number": 7}} {PASSWORD}"#), "document", "nothing after it"),
+            (format!(r#"{{"list": [], "number": 7}} {PASSWORD}"#), "document", "more text after the end"),
             (PASSWORD.to_owned(), "document", "invalid number"),
         ] {
             let error = read::<Document>("", "document", &document).unwrap_err();

@@ -11,7 +11,7 @@
 //! | [`words`], [`requirements`] | the states of drives, and what the compliance policy demands of them |
 //! | [`certificates`] | what is read from certificates and revocation lists |
 //! | [`lineage`] | which of two related clusters serves |
-//! | [`refusal`], [`wording`] | why a command is refused, and how that is displayed |
+//! | [`refusal`] | why a command is refused |
 //! | [`tally`] | counts of recent events, for limits |
 //! | [`times`], [`typed`], [`json`], [`text`] | times, typed names, JSON documents and text files, as input |
 //! | [`digest`], [`named!`], [`order`] | hashes of several fields, enums whose values have names, and sorting |
@@ -40,5 +40,4 @@ pub mod tally;
 pub mod text;
 pub mod times;
 pub mod typed;
-pub mod wording;
 pub mod words;

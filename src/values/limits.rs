@@ -22,7 +22,10 @@ pub fn check_text(field: &str, text: &str, max: usize) -> Result<(), Invalid> {
     if text.len() <= max && is_plain(text) {
         return Ok(());
     }
-    let expected = format!("at most {max} bytes without control or invisible characters");
+    let expected = format!(
+        "The text is too long, or has a line break, a tab or an invisible character. Type it again on one \
+         line, in at most {max} bytes."
+    );
     Err(Invalid::new(field, expected))
 }
 
@@ -31,5 +34,11 @@ pub fn check_length<T>(field: &str, list: &[T], max: usize) -> Result<(), Invali
     if list.len() <= max {
         return Ok(());
     }
-    Err(Invalid::new(field, format!("at most {max} entries, not {}", list.len())))
+    Err(Invalid::new(
+        field,
+        format!(
+            "The list has {} entries, which is too many. Shorten it to at most {max} entries.",
+            list.len()
+        ),
+    ))
 }

@@ -33,9 +33,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use strongroom_client::{Client, Deposit};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
-use strongroom_protocol::proto::{Consistency, FindRequest, StatusResponse};
+use strongroom_protocol::proto::{Consistency, FindRequest};
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
 use strongroom_values::ids::{KeyId, NodeId, Role};
@@ -117,12 +116,9 @@ pub async fn three_nodes_with(extra_config: &str) -> TestCluster {
     formed(&plan(extra_config)).await
 }
 
-/// Node 1 alone, at the highest feature level: enough for a test that causes no fault and does not compare replicas.
+/// Node 1 alone: enough for a test that causes no fault and does not compare replicas.
 pub async fn one_node() -> TestCluster {
-    let test = formed(&ClusterPlan { nodes: 1, members: 1, ..plan("") }).await;
-    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
-    test
+    formed(&ClusterPlan { nodes: 1, members: 1, ..plan("") }).await
 }
 
 /// Three voters, and nodes up to `nodes` that are prepared to be added later.

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use strongroom_client::ClientError;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::SETTLE_TIMEOUT;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
@@ -179,12 +178,6 @@ fn sorted(ids: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
     let mut ids: Vec<NodeId> = ids.collect();
     ids.sort_unstable();
     ids
-}
-
-/// Waits for the highest feature level. A new cluster raises its level soon after its last member has joined.
-pub async fn wait_for_feature_level(test: &TestCluster, nodes: &[NodeId]) {
-    let allowed = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, nodes, allowed).await.expect("raised");
 }
 
 pub fn signal(test: &TestCluster, node: NodeId, signal: Signal) {

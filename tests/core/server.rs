@@ -9,7 +9,6 @@ use strongroom_config::Config;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::state::growth::Grown;
-use strongroom_domain::testing::logged;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::server::{Server, ServerError, StopSignals, initialize};
 use strongroom_protocol::proto::peer::{
@@ -118,7 +117,7 @@ fn command_from(node: NodeId) -> Vec<u8> {
             reason: "locked out".parse().expect("a reason"),
         })),
     };
-    format::encode(&logged(&command))
+    format::encode(&command.stored())
 }
 
 #[track_caller]

@@ -10,7 +10,7 @@ use strongroom_protocol::proto::StatusResponse;
 use strongroom_values::ids::NodeId;
 
 use crate::backup::done;
-use crate::common::steps::{escrow, escrow_at_once, peer, repeat, wait_for_feature_level};
+use crate::common::steps::{escrow, escrow_at_once, peer, repeat};
 use crate::common::*;
 use crate::succession::{HANDED_OVER, warned};
 
@@ -100,7 +100,6 @@ struct Parted {
 /// Leaves node 3 and the clone (node 4) running as a quorum, and nodes 1 and 2 stopped.
 async fn elect_an_old_clone() -> (TestCluster, Parted) {
     let mut test = three_of(5, "[recovery]\nquorum_timeout_ms = 500\n").await;
-    wait_for_feature_level(&test, &ALL).await;
     let early = escrow(&test, &ALL, 1, 1).await;
     start_with_clone(&mut test, 1, &[1, 2]).await;
     let late = escrow(&test, &[1, 2], 10, 1).await;

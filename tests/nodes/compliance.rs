@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 use strongroom_client::{BulkAnswer, ClientError, Deposit, ExemptionDecision};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::ReportRequest;
 use strongroom_values::ids::{NodeId, Timestamp};
 use strongroom_values::requirements::Requirements;
@@ -26,16 +25,6 @@ fn from_now(ms: i64) -> String {
 /// An hour ago.
 fn before() -> String {
     from_now(-60 * MINUTE_MS as i64)
-}
-
-/// Three voters that know of compliance.
-async fn cluster() -> TestCluster {
-    let test = three_nodes().await;
-    let allowed = |status: &strongroom_protocol::proto::StatusResponse| {
-        status.feature_level >= FeatureLevel::COMPLIANCE.0
-    };
-    test.cluster.wait_for("the feature level", SOON, &ALL, allowed).await.expect("raised");
-    test
 }
 
 /// What machine `n` says at `at`: it is encrypted, and its key is the one of `deposit(n)`.
@@ -102,7 +91,7 @@ fn csv_of(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn uploads_and_reports_continue_with_a_node_down() {
-    let mut test = cluster().await;
+    let mut test = three_nodes().await;
     let importer = test.client("importer", &ALL);
     for n in 1..=4 {
         importer.escrow(&deposit(n)).await.expect("kept");
@@ -202,7 +191,7 @@ async fn uploads_and_reports_continue_with_a_node_down() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_report_names_what_it_was_made_from_and_keeps_to_its_order_and_limit() {
-    let test = cluster().await;
+    let test = three_nodes().await;
     let told = before();
     let lines: String = (1..=300).map(|n| format!("{}\n", document(n, &told))).collect();
     let many = test.strongroom_with_input("importer", &ALL, &["compliance", "put", "-", "--many"], &lines);
@@ -289,7 +278,7 @@ fn pages_of_findings_leave_nothing_out(test: &TestCluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_exemption_is_asked_for_granted_until_a_date_and_ended() {
-    let test = cluster().await;
+    let test = three_nodes().await;
     let mut open = document(1, &before());
     open["volumes"][0]["conversion"] = "decrypted".into();
     put(&test, &ALL, &open);
@@ -331,7 +320,7 @@ async fn an_exemption_is_asked_for_granted_until_a_date_and_ended() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_policy_evaluates_every_machine_again() {
-    let test = cluster().await;
+    let test = three_nodes().await;
     test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
     put(&test, &ALL, &document(1, &before()));
     let overview = || {
@@ -366,7 +355,7 @@ async fn a_changed_policy_evaluates_every_machine_again() {
 async fn the_details_of_one_machine_always_fit_in_one_message() {
     const VOLUMES: u64 = 64;
     const MESSAGE_MAX_BYTES: usize = 4 * 1024 * 1024;
-    let test = cluster().await;
+    let test = three_nodes().await;
     let name = |n: u64| format!("{:V<120}{n:08}", "");
     let keys = || {
         (0..16 * VOLUMES).map(|n| {
@@ -400,40 +389,6 @@ async fn the_details_of_one_machine_always_fit_in_one_message() {
     let report = ["report", "computer", "PC-0001", "--format", "csv", "--consistency", "quorum"];
     let report = done(test.strongroom("auditor", &ALL, &report));
     assert!(report.len() > MESSAGE_MAX_BYTES, "{} bytes", report.len());
-}
-
-/// A member runs an older release, or is held back. That is temporary, so the caller must not give up.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn compliance_is_unavailable_below_its_feature_level() {
-    let test = three_nodes_with("[upgrade]\nhold_feature_level = 3\n").await;
-    let document = document(1, &before()).to_string();
-    let own = document.replace("PC-00001", "PC-0001");
-    let deposits = "machine,volume,kind,secret\nPC-1,C:,generic,not-shown\n";
-    let machines = "machine,name\nPC-1,ada-laptop\n";
-    let policy = test.dir.path().join("policy.json");
-    std::fs::write(&policy, "{}").expect("written");
-    let policy = policy.to_str().expect("a path");
-    let commands: [(&str, &[&str], &str); 7] = [
-        ("agent-PC-0001", &["compliance", "put", "-"], &own),
-        ("importer", &["compliance", "put", "-"], &document),
-        ("importer", &["compliance", "put", "-", "--many"], &document),
-        ("helpdesk", &["compliance", "exempt", "request", "PC-00001", "--reason", "too early"], ""),
-        ("officer", &["compliance", "policy", "set", policy], ""),
-        ("importer", &["import", "csv", "-"], deposits),
-        ("importer", &["import", "csv", "-"], machines),
-    ];
-    for (profile, arguments, input) in commands {
-        let told = |seconds: &str| {
-            let arguments = [arguments, &["--timeout", seconds]].concat();
-            let (code, error) = failure(&test.strongroom_with_input(profile, &ALL, &arguments, input));
-            assert_eq!(code, 75, "{arguments:?}: {error}");
-            error["message"].as_str().expect("words").to_owned()
-        };
-        // It asks again until its time is up, which on a busy machine may be before the first answer.
-        let mut messages = ["1", "8", "60"].into_iter().map(told);
-        assert!(messages.any(|message| message.contains("feature level 4")), "{arguments:?}");
-    }
 }
 
 /// Without a cluster: what is wrong is found before a node is asked.
@@ -489,10 +444,6 @@ fn wrong_input_is_refused_by_the_path_of_the_field() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_is_told_the_requirements_by_which_reports_judge_it() {
     let test = one_node().await;
-    let raised = |status: &strongroom_protocol::proto::StatusResponse| {
-        status.feature_level >= FeatureLevel::VERSION_0_2.0
-    };
-    test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
     let [agent, officer, desk] = ["agent-PC-0001", "officer", "helpdesk"].map(|name| test.client(name, &[1]));
     let run = |profile, arguments: &[&str]| done_json(test.strongroom(profile, &[1], arguments));
     let groups = r#"{"groups": {"pilot": ["PC-0001"]}}"#;

@@ -6,7 +6,6 @@ use std::process::Output;
 
 use serde_json::Value;
 use strongroom_domain::access::disclosure::DENIALS_PER_HOUR_MAX;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use strongroom_protocol::proto::StatusResponse;
@@ -70,11 +69,6 @@ fn together(host: &Host, words: &str) -> Value {
 
 fn requests(host: &Host) -> Vec<Value> {
     done(&by(host, "omar", "approval list --consistency quorum"))["requests"].as_array().unwrap().clone()
-}
-
-async fn wait_for_level(test: &TestCluster, nodes: &[NodeId]) {
-    let is_raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, nodes, is_raised).await.unwrap();
 }
 
 /// Allows each person one reveal a day, and then switches the control on.
@@ -286,7 +280,6 @@ async fn a_refusal_at_the_desk_has_a_next_step() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_a_reveal_is_approved_and_a_policy_waits() {
     let mut test = three_nodes().await;
-    wait_for_level(&test, &ALL).await;
     escrow(&test, &ALL, 1, 3).await;
     control_with_a_limit_of_one(&test);
     let reveal = |number: u64| format!("reveal {} --reason locked-out", key(number));
@@ -312,7 +305,6 @@ async fn without_a_quorum_a_reveal_is_approved_and_a_policy_waits() {
 async fn a_node_with_a_certificate_of_an_own_ca_waits_for_an_officer() {
     let mut test = laid_out(&ClusterPlan { nodes: 2, members: 1, ..plan("") });
     test.cluster.form().await.unwrap();
-    wait_for_level(&test, &[1]).await;
     done(&at_first(&test, "officer", "approval require on"));
     test.cluster.start(2).await.unwrap();
     let operator = |words: &str| at_first(&test, "operator", words);

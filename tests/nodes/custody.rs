@@ -6,7 +6,6 @@ use serde_json::Value;
 use strongroom_client::Deposit;
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Escrow, Reply};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::NodeStatus;
 use strongroom_values::ids::{KeyId, NodeId, RequestId, Timestamp};
@@ -158,9 +157,7 @@ pub async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
     };
     let mut caller = caller_as(test, from, leader, true).await;
     let committed =
-        propose(&mut caller, strongroom_store::format::encode(&command.stored(FeatureLevel::SUPPORTED)))
-            .await
-            .expect("taken");
+        propose(&mut caller, strongroom_store::format::encode(&command.stored())).await.expect("taken");
     assert!(matches!(committed.reply, Reply::Escrowed(_)), "{committed:?}");
     key(7)
 }

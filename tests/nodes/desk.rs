@@ -5,13 +5,12 @@ use strongroom_protocol::proto::Consistency;
 use strongroom_values::ids::{KeyId, Role};
 use tokio::task::JoinSet;
 
-use crate::common::steps::{done, escrow, wait_for_feature_level};
+use crate::common::steps::{done, escrow};
 use crate::common::*;
 
 /// Three voters that follow policies, and the id of the one key that they have.
 async fn cluster_with_a_key() -> (TestCluster, KeyId) {
     let test = three_nodes().await;
-    wait_for_feature_level(&test, &ALL).await;
     escrow(&test, &ALL, 1, 1).await;
     (test, key(1))
 }

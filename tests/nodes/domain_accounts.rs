@@ -5,7 +5,6 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 use strongroom_directory::mock::{BASE, Controller, Object, PASSWORD, sid};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::StatusResponse;
 
 use crate::common::trail::settled_audit_after;
@@ -34,8 +33,6 @@ async fn domain() -> (Controller, String) {
 
 async fn cluster(section: &str) -> TestCluster {
     let test = three_nodes_with(section).await;
-    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
     test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
     test.cluster.wait_settled(&ALL).await.expect("all have it");
     test

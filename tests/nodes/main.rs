@@ -40,7 +40,6 @@ mod lists;
 mod many_keys;
 mod membership;
 mod moves;
-mod names;
 mod nemesis;
 mod observability;
 mod partition;

@@ -7,7 +7,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_values::ids::NodeId;
 
@@ -51,8 +50,6 @@ fn waits(output: &Output) -> String {
 }
 
 async fn with_keys(test: TestCluster, nodes: &[NodeId], count: u64) -> TestCluster {
-    let is_raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, nodes, is_raised).await.unwrap();
     escrow(&test, nodes, 1, count).await;
     test
 }

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::latest::{AgentReport, HardwareTest};
 use strongroom_domain::machines::reported::DeviceError;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::raft::now;
 use strongroom_protocol::proto::{Consistency, StatusResponse};
 use strongroom_values::ids::{MachineId, NodeId};
@@ -23,10 +22,8 @@ fn pc() -> MachineId {
     PC.parse().expect("a name")
 }
 
-/// Waits for the feature level, and makes the group `pilot`.
+/// Makes the group `pilot`.
 async fn prepare(test: &TestCluster, nodes: &[NodeId]) {
-    let raised = |status: &StatusResponse| status.feature_level >= FeatureLevel::VERSION_0_3.0;
-    test.cluster.wait_for("the feature level", SOON, nodes, raised).await.expect("raised");
     test.client("officer", nodes).set_policy(r#"{"groups": {"pilot": ["PC-0001"]}}"#, 0).await.expect("set");
 }
 

@@ -214,8 +214,6 @@ async fn keys_lost_by_a_rolled_back_majority_return_with_the_node_that_has_them(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_user_stays_removed_although_a_majority_is_rolled_back() {
     let mut test = three_nodes().await;
-    let is_raised = |status: &StatusResponse| status.feature_level >= 13;
-    test.cluster.wait_for("the feature level", SOON, &ALL, is_raised).await.expect("raised");
     let (deposit, receipt) = escrow(&test, &ALL, 1, 1).await.remove(0);
     test.cluster.wait_settled(&ALL).await.expect("all have it");
     let image = |test: &TestCluster, node| test.dir.path().join(format!("image-{node}"));

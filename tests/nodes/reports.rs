@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom_client::{Client, ClientError, Deposit, Report};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::service::compliance::UPLOADERS_MAX;
 use strongroom_node::service::report::REPORTS_MAX;
 use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
@@ -28,16 +27,6 @@ const MACHINES: u64 = 1_200;
 /// Longest an upload may look for a node: a busy machine takes long to elect one.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
-
-fn knows_compliance(status: &StatusResponse) -> bool {
-    status.feature_level >= FeatureLevel::COMPLIANCE.0 && status.leader.is_some()
-}
-
-async fn cluster() -> TestCluster {
-    let test = three_nodes().await;
-    test.cluster.wait_for("the feature level", SOON, &ALL, knows_compliance).await.expect("raised");
-    test
-}
 
 /// A large report document of machine `n`.
 fn document(n: u64, at: Timestamp) -> String {
@@ -69,7 +58,7 @@ fn assert_all_taken(outcomes: &[UploadOutcome], count: u64) {
 
 /// A cluster with [`MACHINES`] machines, which every node has.
 async fn loaded() -> TestCluster {
-    let test = cluster().await;
+    let test = three_nodes().await;
     let importer = test.cluster.client_within("importer", &ALL, UPLOAD_TIMEOUT).expect("a client");
     let outcomes = importer.put_compliance_many(&documents(MACHINES)).await;
     assert_all_taken(&outcomes.expect("taken"), MACHINES);
@@ -131,7 +120,7 @@ async fn is_known(client: &Client, n: u64) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn uploads_whose_node_is_killed_fail_over_without_loss_or_duplicates() {
-    let mut test = cluster().await;
+    let mut test = three_nodes().await;
     let leader = test.leader().await;
     let others: Vec<NodeId> = ALL.into_iter().filter(|id| *id != leader).collect();
     // At the leader: what it has taken and not answered may be kept or not.
@@ -207,7 +196,7 @@ async fn a_report_is_either_finished_or_marked_incomplete_when_its_node_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_that_one_node_cannot_make_fails_over_to_the_next() {
-    let test = cluster().await;
+    let test = three_nodes().await;
     let outcomes = test.client("importer", &ALL).put_compliance_many(&documents(3)).await;
     assert_all_taken(&outcomes.expect("taken"), 3);
     test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
@@ -252,7 +241,7 @@ async fn whole(client: &Client, request: &ReportRequest) -> (ReportHeader, Vec<R
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_from_the_kept_census_equal_those_of_a_pass_also_after_a_restart() {
-    let mut test = cluster().await;
+    let mut test = three_nodes().await;
     let importer = test.cluster.client_within("importer", &ALL, UPLOAD_TIMEOUT).expect("a client");
     assert_all_taken(&importer.put_compliance_many(&documents(30)).await.expect("taken"), 30);
     for round in 1..=2 {
@@ -340,7 +329,6 @@ async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_stopping_ends_streams_of_uploads_which_go_on_elsewhere() {
     let mut test = three_nodes_with(WAITS_LONG).await;
-    test.cluster.wait_for("the feature level", SOON, &ALL, knows_compliance).await.expect("raised");
     let (_requests, mut answers) = open_stream(&test, 3).await.expect("there is room");
     assert!(
         test.cluster.stop(3).await.expect("ended"),
@@ -354,7 +342,7 @@ async fn a_node_that_is_stopping_ends_streams_of_uploads_which_go_on_elsewhere()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_stops_reports_that_need_files_but_not_escrows() {
     const MIB: u64 = 1 << 20;
-    let mut test = cluster().await;
+    let mut test = three_nodes().await;
     test.cluster.kill(1).await.expect("killed");
     let data = test.cluster.layout().node(1).expect("a node").data_path();
     let before = data.with_extension("before");

@@ -4,7 +4,6 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::StatusResponse;
 
 use crate::backup::{RESTORE, done, lose_all, refused};
@@ -29,8 +28,6 @@ async fn old_records_expire_and_the_rest_of_the_trail_verifies_everywhere() {
     let shims: Vec<_> = test.cluster.layout().nodes.iter().map(Shim::of).collect();
     let go_to_day = |day| shims.iter().for_each(|shim| shim.set_clock(day * DAY_SECONDS));
     test.cluster.form().await.expect("formed");
-    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, &ALL, raised).await.expect("raised");
     let dir = test.dir.path().to_owned();
     test.client("importer", &[1]).escrow(&deposit(1)).await.expect("kept");
     audit(&test, "export --append stale.jsonl");

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{FindRequest, Key};
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use strongroom_values::ids::{KeyId, MachineId, NodeId, Role};
@@ -34,15 +33,6 @@ fn password(n: u16, pending: bool) -> Deposit {
     }
 }
 
-async fn desk_cluster() -> TestCluster {
-    let test = three_nodes().await;
-    let allowed = |status: &strongroom_protocol::proto::StatusResponse| {
-        status.feature_level >= FeatureLevel::DESK.0 && status.leader.is_some()
-    };
-    test.cluster.wait_for("the feature level", SOON, &ALL, allowed).await.expect("raised by itself");
-    test
-}
-
 /// What `node` has of the device, in its own replica, once it has applied `index`.
 async fn keys_at(test: &TestCluster, node: NodeId, index: u64) -> Vec<Key> {
     let request = FindRequest { machine: MACHINE.to_owned(), min_index: index, ..FindRequest::default() };
@@ -62,7 +52,7 @@ async fn kill_leader(test: &mut TestCluster) -> (NodeId, Vec<NodeId>) {
 /// A whole rotation, with a `kill -9` before each step of the device.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotation_survives_kill_9_of_nodes_between_its_steps() {
-    let mut test = desk_cluster().await;
+    let mut test = three_nodes().await;
     let (old, new) = (password(1, false), password(2, true));
     let first = test.client("agent-PC-0001", &ALL).escrow(&old).await.expect("kept");
     let shown = test.client("helpdesk-advanced", &ALL).recover(first.key_id, "locked out", None).await;
@@ -135,7 +125,7 @@ async fn a_rotation_survives_kill_9_of_nodes_between_its_steps() {
 #[ignore = "slow"]
 async fn a_repeated_confirmation_makes_no_entry_and_still_needs_a_quorum() {
     const REPEATS: u64 = 30;
-    let mut test = desk_cluster().await;
+    let mut test = three_nodes().await;
     let agents = ALL.map(|node| test.client("agent-PC-0001", &[node]));
     let key_id = agents[0].escrow(&password(1, true)).await.expect("kept").key_id;
     let first = agents[0].confirm_key(&machine(), key_id).await.expect("on record");
@@ -180,7 +170,7 @@ fn json(output: &std::process::Output) -> serde_json::Value {
 /// Looking up and showing, as the desk does it with the command line.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_desk_finds_by_the_first_digits_and_gets_key_package_and_receipt() {
-    let test = desk_cluster().await;
+    let test = three_nodes().await;
     let importer = test.client("importer", &ALL);
     let package = vec![7, 0, 255, 13, 10];
     let known = Deposit { package: Some(Secret::new(package.clone())), ..deposit(1) };
@@ -275,7 +265,7 @@ async fn end_users(test: &TestCluster) {
 /// The same by command line, as scripts and importers do it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotation_by_command_line() {
-    let test = desk_cluster().await;
+    let test = three_nodes().await;
     let escrow = |n: u16, more: &[&str]| {
         let mut arguments =
             vec!["escrow", "--machine", MACHINE, "--volume", "C:", "--kind", "bitlocker-password"];
@@ -312,7 +302,7 @@ async fn a_rotation_by_command_line() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn without_a_quorum_keys_in_every_state_are_shown_with_receipts() {
-    let mut test = desk_cluster().await;
+    let mut test = three_nodes().await;
     let agent = test.client("agent-PC-0001", &ALL);
     let first = agent.escrow(&password(1, false)).await.expect("kept").key_id;
     let second = agent.escrow(&password(2, true)).await.expect("kept").key_id;

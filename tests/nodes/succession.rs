@@ -5,7 +5,6 @@ use std::fs;
 use strongroom_client::ClientError;
 use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
 use strongroom_domain::command::Escrow;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_node::seal::{Keyring, NodeKey};
@@ -47,10 +46,8 @@ pub async fn warned(test: &TestCluster, node: NodeId, what: &str, times: usize) 
     test.cluster.wait_for(what, SOON, &[node], says).await.expect(what)
 }
 
-/// Waits for the highest feature level, escrows a key, and makes the backup `saved`.
+/// Escrows a key, and makes the backup `saved`.
 pub async fn back_up(test: &TestCluster) -> Vec<Kept> {
-    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, &ALL, raised).await.expect("raised");
     let kept = escrow(test, &ALL, 1, 1).await;
     done(test, "backup create saved");
     kept

@@ -9,7 +9,6 @@ use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::credentials::source::{Source, Subject};
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::command::{Action, Command};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
@@ -51,10 +50,6 @@ async fn without_a_quorum_the_survivor_with_the_newer_state_decides() {
     let (five, fresh, stale) = ([1, 2, 3, 4, 5], 4, 5);
     let mut test = laid_out(&ClusterPlan { nodes: 5, members: 5, ..plan("") });
     test.cluster.form().await.expect("formed");
-    let has_level = test
-        .cluster
-        .wait_for("the level", SOON, &five, |status| status.feature_level >= FeatureLevel::VERSION_0_2.0);
-    has_level.await.expect("risen");
     let importer = test.client("importer", &five[..4]);
     importer.escrow(&deposit(1)).await.expect("kept");
     test.cluster.wait_settled(&five).await.expect("all have it");
@@ -133,10 +128,6 @@ async fn without_a_quorum_the_survivor_with_the_newer_state_decides() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_gets_a_key_only_sealed_and_only_for_the_account_that_has_the_name() {
     let test = one_node().await;
-    let has_level = test
-        .cluster
-        .wait_for("the level", SOON, &[1], |status| status.feature_level >= FeatureLevel::VERSION_0_2.0);
-    has_level.await.expect("risen");
     test.client("importer", &[1]).escrow(&deposit(1)).await.expect("kept");
     let (mut peer, cluster) = (peers::caller_as(&test, 1, 1, true).await, &test.cluster.layout().cluster);
     let user = |name| Identity::new(cluster.clone(), Role::SelfService, name).expect("a name");

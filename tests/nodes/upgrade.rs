@@ -1,4 +1,4 @@
-//! Mixed releases: the feature level during a rolling upgrade, and data that a newer release has written.
+//! A node refuses data that a newer release has written, and settings that forbid it to run.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,7 +7,6 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use strongroom_client::Deposit;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_replication::storage::{Storage, StorageOptions};
@@ -16,99 +15,6 @@ use strongroom_store::format::{Payload, VERSION};
 use strongroom_values::ids::{LogPosition, NodeId};
 
 use crate::common::*;
-
-const HOLD: &str = "[upgrade]\nhold_feature_level = 1\n";
-
-/// Rewrites the configuration of a stopped node.
-fn reconfigure(test: &TestCluster, node: NodeId, from: &str, to: &str) {
-    let path = test.cluster.layout().node(node).expect("a node").config_path();
-    let text = fs::read_to_string(&path).expect("a configuration");
-    assert!(text.contains(from));
-    fs::write(&path, text.replace(from, to)).expect("written");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_feature_level_rises_when_the_last_node_is_upgraded() {
-    let mut test = three_nodes_with(HOLD).await;
-    let remove = ["member", "remove", "3", "--any-voter-count"];
-    let (code, error) = failure(&test.strongroom("operator", &ALL, &remove));
-    let message = error["message"].as_str().expect("a message");
-    assert_eq!(code, 5, "{error}");
-    assert!(
-        message.contains("feature level 2") && message.contains("the cluster is at level 1"),
-        "{message}"
-    );
-    let load = Load::start(&test, 3).with_readers(&test, &ALL);
-    for node in ALL {
-        load.progress(20).await;
-        let status = test.client("operator", &ALL).status().await.expect("status");
-        assert_eq!(status.feature_level, 1, "before node {node} is upgraded");
-        assert!(test.cluster.stop(node).await.expect("stopped"), "it ends by itself");
-        reconfigure(&test, node, HOLD, "");
-        test.cluster.start(node).await.expect("comes back");
-        let all_back = |status: &StatusResponse| {
-            status.leader.is_some() && status.nodes.iter().all(|node| node.reachable && node.applied > 0)
-        };
-        test.cluster.wait_for("the node's return", SOON, &ALL, all_back).await.expect("back");
-        if node != 3 {
-            let holding = |status: &StatusResponse| {
-                status.feature_level == 1
-                    && status.warnings.iter().any(|why| why.contains("node 3 supports only feature level 1"))
-            };
-            test.cluster
-                .wait_for("a warning of who holds the level back", SOON, &ALL, holding)
-                .await
-                .expect("told");
-        }
-    }
-    let raised = |status: &StatusResponse| {
-        let told = status.warnings.iter().any(|why| why.contains("supports only feature level"));
-        status.feature_level == FeatureLevel::SUPPORTED.0 && !told
-    };
-    test.cluster.wait_for("the new feature level", SOON, &ALL, raised).await.expect("raised");
-    let (acknowledged, failed) = load.finish().await;
-    assert_eq!(failed, Failed::NONE, "of {} escrows", acknowledged.len());
-    test.cluster.wait_settled(&ALL).await.expect("equal digests");
-    let removed = test.strongroom("operator", &ALL, &remove);
-    assert!(removed.status.success(), "{}", String::from_utf8_lossy(&removed.stderr));
-    let status = test.cluster.wait_settled(&[1, 2]).await.expect("two are left");
-    assert_eq!(status.nodes.iter().map(|node| node.id).collect::<Vec<_>>(), [1, 2]);
-
-    // The way back is closed: what an older release would do with the next entry is not known.
-    test.cluster.stop(2).await.expect("stopped");
-    reconfigure(&test, 2, "\n[tls]", &format!("\n{HOLD}\n[tls]"));
-    let error = test.cluster.start(2).await.expect_err("it supports less than its data").to_string();
-    assert!(error.contains("upgrade.hold_feature_level keeps this node at feature level 1"), "{error}");
-    let level = FeatureLevel::SUPPORTED;
-    assert!(error.contains(&format!("the cluster is already at level {level}")), "{error}");
-    assert!(error.contains("exit status: 1"), "{error}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_leader_finds_the_former_users_of_level_12_in_more_machines_than_one_entry_reads() {
-    let hold = "[upgrade]\nhold_feature_level = 12\n";
-    let mut test = three_nodes_with(hold).await;
-    let importer = test.client("importer", &ALL);
-    for n in 1..=130 {
-        importer.escrow(&deposit(n)).await.expect("kept");
-    }
-    assert!(test.strongroom("officer", &ALL, &["machine", "retire", "PC-00130"]).status.success());
-    assert!(test.client("officer", &ALL).show_person(r"CORP\user130").await.is_err());
-    for node in ALL {
-        test.cluster.stop(node).await.expect("stopped");
-        reconfigure(&test, node, hold, "");
-        test.cluster.start(node).await.expect("comes back");
-    }
-    let officer = test.client("officer", &ALL);
-    let found = async {
-        while officer.show_person(r"CORP\user130").await.is_err() {
-            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-        }
-    };
-    tokio::time::timeout(SOON, found).await.expect("a former user");
-    officer.release_person(r"CORP\user130", false).await.expect("released");
-    test.cluster.wait_settled(&ALL).await.expect("equal digests");
-}
 
 /// A cluster of one node that is stopped and holds a few keys, of which some are in a snapshot.
 struct Stopped {
@@ -215,6 +121,22 @@ async fn with_a_held_feature_level_the_directory_of_an_earlier_release_is_not_co
     fs::write(&config, settings).expect("written");
     stopped.assert_starts().await;
     assert_eq!(fs::read_to_string(&path).expect("an identity"), of_today);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_held_at_the_level_of_an_earlier_release_does_not_start() {
+    let mut stopped = Stopped::new().await;
+    let config = stopped.test.cluster.layout().node(1).expect("a node").config_path();
+    let settings = fs::read_to_string(&config).expect("its settings");
+    let hold = |level: u32| {
+        fs::write(&config, format!("{settings}\n[upgrade]\nhold_feature_level = {level}\n"))
+            .expect("written");
+    };
+    hold(14);
+    let said = stopped.refuses(1);
+    assert!(said.contains("needs at least level 15. Remove the setting"), "{said}");
+    hold(15);
+    stopped.assert_starts().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

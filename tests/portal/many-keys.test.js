@@ -42,9 +42,6 @@ const bars = (/** @type {number} */ n) => `CODE-128:${key(n).secret.replaceAll("
 before(async () => {
   await cluster.start(1);
   await cluster.escrow(key(1), key(2), key(3), MAC, LINUX, key(11), key(12));
-  await eventually(async () => {
-    assert.ok(JSON.parse(await cluster.cli("operator", "status", "--output", "json")).feature_level >= 13);
-  });
 });
 after(() => cluster.stop());
 

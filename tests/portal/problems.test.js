@@ -42,9 +42,6 @@ function matches(filters, count) {
 
 before(async () => {
   await cluster.start(1);
-  await eventually(async () => {
-    assert.ok(JSON.parse(await cluster.cli("operator", "status", "--output", "json")).feature_level >= 13);
-  });
 });
 after(() => cluster.stop());
 

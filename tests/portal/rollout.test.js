@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
 import { ask, confirm, inspect, press, says, search, signedIn } from "./browser.js";
-import { BROKEN, Cluster, eventually, key } from "./cluster.js";
+import { BROKEN, Cluster, key } from "./cluster.js";
 
 /** @typedef {import("./browser.js").Page} Page */
 
@@ -89,9 +89,6 @@ const rowsOf = (page) =>
 
 before(async () => {
   await cluster.start(1);
-  await eventually(async () => {
-    assert.ok(JSON.parse(await cluster.cli("operator", "status", "--output", "json")).feature_level >= 13);
-  });
   await cluster.setPolicy({ reasons: { listed: ["Forgotten PIN"] } });
   await importUnits(...COMPUTERS.map((machine, place) => `${machine},${place < 4 ? "Berlin" : "Paris"}`));
   for (const machine of [...COMPUTERS, "NEW-1"]) {

@@ -19,7 +19,7 @@ from make_devices import signing_request
 
 
 def saved_censuses(released: SecondRelease) -> set[bytes]:
-    return {Path(released.path(f"node-{node}", "data", "census")).read_bytes() for node in NODES}
+    return {file.read_bytes() for node in NODES for file in Path(released.path(f"node-{node}")).rglob("census")}
 
 
 def check_census(released: SecondRelease, saved: set[bytes]) -> None:

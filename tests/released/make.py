@@ -57,7 +57,7 @@ def fill(m: Making) -> None:
     step(devices.configure)
     step(staff.configure)
     with outside.serving(m.folder, m.expected["provider"]) as received:
-        step(history.begin_at_level_6)
+        step(history.begin)
         step(history.lose_and_salvage)
         revealed = step(keys.store_keys)
         # The list would take back the grants that follow.

@@ -2,7 +2,6 @@
 
 import gzip
 import os
-import re
 import shutil
 from collections.abc import Iterable
 from pathlib import Path
@@ -12,31 +11,19 @@ from make_cluster import Making, bitlocker, new_id, tool, until, without
 from make_keys import request_approval
 from make_staff import sign_in_and_out
 
-# The level of the release that is archived.
-FEATURE_LEVEL = 14
 
-
-def begin_at_level_6(m: Making) -> None:
-    """As the level rises, the names of one machine are joined, and its users become assignments."""
-    hold = "[upgrade]\nhold_feature_level = "
-    m.add_settings(f"{hold}6")
+def begin(m: Making) -> None:
+    """Forms the cluster, and escrows keys under three names of one machine."""
     identity = ["--offline-identity-out", m.path("offline-identity.txt")]
     tool(m.program, "init", "--config", m.path("node-1", "node.toml"), *identity)
     m.start(*NODES)
     add_member(m, "127.0.0.1:31911")
     add_member(m, "127.0.0.1:31921")
-    until("the level is 6", lambda: m.must("operator", "status")["feature_level"] == 6)
     for name in ("JOIN-0001", "join-0001", "join-0001.corp.example"):
         key_id = m.escrow(name, "--user", "CORP\\joined")
         m.keys[key_id]["machine"] = "JOIN-0001"
-    m.goes_to("a user from before the upgrade", key_id, "CORP\\joined", not_to=["CORP\\user1"])
-    # Only a cluster that has been at the level of the last release gets the rows of an upgrade from there.
-    for level, setting in ((FEATURE_LEVEL - 1, f"{hold}{FEATURE_LEVEL - 1}"), (FEATURE_LEVEL, "")):
-        assert not m.stop(*NODES)
-        m.configure(lambda old, new=setting: re.sub(rf"{re.escape(hold)}\d+", new, old))
-        m.start(*NODES)
-        until("the level has risen", lambda new=level: (m.settle()[0] or {}).get("feature_level") == new)
-        until("the names are joined", lambda: len(m.keys_of("JOIN-0001")) == 3)
+    m.goes_to("the user of a machine with three names", key_id, "CORP\\joined", not_to=["CORP\\user1"])
+    until("the names are one machine", lambda: len(m.keys_of("JOIN-0001")) == 3)
 
 
 def add_member(m: Making, peer: str) -> None:

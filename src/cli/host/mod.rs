@@ -15,7 +15,7 @@ mod init;
 mod install;
 mod key_show;
 mod keyring;
-mod node_config;
+pub(crate) mod node_config;
 mod person_check;
 mod restore;
 mod salvage;

@@ -10,7 +10,6 @@ use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::prefix::KEY_ID_PREFIX_MIN_DIGITS;
 use strongroom_domain::salvage::LostChange;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::seal::{Keyring, OfflineIdentity};
 use strongroom_node::server::ServerError;
 use strongroom_node::server::offline::{LostKey, OfflineDisk};
@@ -30,11 +29,6 @@ use crate::output::{counted, minute_of};
 use crate::{Exit, Failure, Global, Printer};
 
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to restore them";
-const ONLY_KEYS: &str = "warning: until all nodes are upgraded, only keys are restored, not revocations. \
-    Finish the upgrade, and run this command again";
-const NEEDS_UPGRADE: &str = "until its upgrade is complete, the cluster cannot withhold this key from later \
-    users of its computer. Upgrade all nodes, and run this command again. Until then, `strongroom key show` \
-    can show the key";
 /// Most keys in the table.
 const SHOWN_MAX: usize = 1_000;
 
@@ -80,21 +74,16 @@ impl SalvageCommand {
             error => error.into(),
         })?;
         warn_of_unread(&copy, printer);
-        let (proof, level) = match as_node {
-            Some(_) => (proof_of_identity(&client, &copy, &identity).await?, FeatureLevel::SUPPORTED),
-            None => (copy.mark(), FeatureLevel(client.status().await?.feature_level)),
+        let proof = match as_node {
+            Some(_) => proof_of_identity(&client, &copy, &identity).await?,
+            None => copy.mark(),
         };
         let mut search =
             DiskSearch { client, apply: self.apply, on_disk: HashSet::new(), lacking: BTreeMap::new() };
         let cluster = copy.cluster();
-        search.all(&copy, &proof, level).await.map_err(|failure| search.with_progress(failure, cluster))?;
-        let changes = if level < FeatureLevel::VERSION_0_3 {
-            printer.note(ONLY_KEYS);
-            Vec::new()
-        } else {
-            let changes = salvage_changes::offer(&search.client, &proof, &copy, self.apply).await;
-            changes.map_err(|failure| search.with_progress(failure, cluster))?
-        };
+        search.all(&copy, &proof).await.map_err(|failure| search.with_progress(failure, cluster))?;
+        let changes = salvage_changes::offer(&search.client, &proof, &copy, self.apply).await;
+        let changes = changes.map_err(|failure| search.with_progress(failure, cluster))?;
         let report = SalvageReport {
             disk_cluster: cluster.map(|cluster| cluster.id),
             disk_cluster_name: cluster.map(|cluster| cluster.name.clone()),
@@ -194,12 +183,7 @@ struct DiskSearch {
 }
 
 impl DiskSearch {
-    async fn all(
-        &mut self,
-        copy: &OfflineDisk,
-        proof: &[u8; 32],
-        level: FeatureLevel,
-    ) -> Result<(), Failure> {
+    async fn all(&mut self, copy: &OfflineDisk, proof: &[u8; 32]) -> Result<(), Failure> {
         for page in copy.pages() {
             let page = page?;
             self.on_disk.extend(page.iter().map(|key| key.id));
@@ -210,12 +194,9 @@ impl DiskSearch {
                     continue;
                 }
                 match copy.lost_key(key.clone()) {
-                    Ok(_) if copy.must_wait(&key, level) => {
-                        self.record(&key, LostKeyOutcome::Refused, None, Some(NEEDS_UPGRADE.to_owned()));
-                    }
                     Ok(mut lost) => {
-                        // They would get the other keys of the machine. Older levels have no other way to name them again.
-                        lost.found.seen.retain(|_| level < FeatureLevel::VERSION_0_2);
+                        // Those users would get the other keys of the machine.
+                        lost.found.seen.clear();
                         self.note(&key, Ok(answer));
                         opened.push(lost);
                     }
@@ -223,11 +204,9 @@ impl DiskSearch {
                 }
             }
             if self.apply {
-                if level >= FeatureLevel::VERSION_0_3 {
-                    let needs = copy.needs_of(&opened)?;
-                    let answers = offer_changes(&self.client, proof, &needs, true).await?;
-                    self.hold_back(&mut opened, needs.iter().zip(answers));
-                }
+                let needs = copy.needs_of(&opened)?;
+                let answers = offer_changes(&self.client, proof, &needs, true).await?;
+                self.hold_back(&mut opened, needs.iter().zip(answers));
                 self.give_back(proof, &opened).await?;
             }
         }

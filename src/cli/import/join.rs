@@ -75,15 +75,11 @@ impl ImportRun {
         Ok(())
     }
 
-    /// The answers to `rows`, in their order. A cluster whose feature level is too low gives none.
+    /// The answers to `rows`, in their order.
     async fn ask(&self, client: &Client, rows: &[SourceRow]) -> Result<Vec<JoinedRow>, ClientError> {
         let mut answers = Vec::new();
         for chunk in rows.chunks(MACHINES_PER_ENTRY_MAX) {
-            let more = client.join_sources(chunk.to_vec(), !self.is_import()).await?;
-            if more.len() != chunk.len() {
-                break;
-            }
-            answers.extend(more);
+            answers.extend(client.join_sources(chunk.to_vec(), !self.is_import()).await?);
         }
         Ok(answers)
     }

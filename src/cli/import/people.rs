@@ -9,7 +9,6 @@ use serde::Serialize;
 use strongroom_client::{Client, ClientError, MachineNoted};
 use strongroom_domain::access::approvals::LINK_WAITS;
 use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_import::{AccountRow, PeopleRows};
 use strongroom_protocol::clock::now;
 use strongroom_protocol::proto;
@@ -168,18 +167,6 @@ impl PeopleImport {
                 _ => self.do_without_cluster(),
             }
             return Ok(());
-        }
-        // Released scripts go on during an upgrade. The directory's names must not replace those of a table.
-        if accounts.first().is_some_and(|(_, account)| !account.is_of_directory)
-            && client.status().await?.feature_level < FeatureLevel::VERSION_0_3.0
-        {
-            if accounts.iter().any(|(_, account)| account.status != AccountStatus::default()) {
-                self.printer.note(
-                    "warning: disabled accounts keep their access, because the cluster upgrade is not \
-                     finished. Import the file again after the upgrade",
-                );
-            }
-            links.extend(accounts.drain(..).map(|(line, account)| (line, account.names)));
         }
         // Leavers go first, so that no other row uses up the changes that one person may make in a day.
         accounts.sort_by_key(|(_, account)| !account.status.has_ended());

@@ -7,13 +7,23 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use strongroom_config::Upgrade;
+
 use super::{InstallError, InstallStep, ProgramFiles, account, files, step, under};
+use crate::host::node_config::INSTALLED_CONFIG;
 
 /// Files are compared in pieces of this size.
 const PIECE_BYTES: u64 = 1 << 20;
 
 /// The steps of an installation or upgrade. Existing folders keep their owner and mode.
 pub(super) fn install(root: &Path, program: &ProgramFiles) -> Result<Vec<InstallStep>, InstallError> {
+    if Upgrade::holds_old_level(&std::fs::read_to_string(under(root, INSTALLED_CONFIG)).unwrap_or_default()) {
+        return Err(InstallError::Refused(format!(
+            "upgrade.hold_feature_level is set in {INSTALLED_CONFIG}, but this upgrade cannot be held. It is a \
+             cut-over: once more than half of the nodes run the new release, there is no way back. Make a \
+             backup, remove the setting, and install again (see \"Upgrade\" in the manual)"
+        )));
+    }
     let mut steps = Vec::new();
     add_folders(root, Path::new(files::CONFIGURATION).ancestors(), &mut steps)?;
     for (path, mode) in distinct_files(root) {

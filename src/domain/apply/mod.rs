@@ -17,11 +17,12 @@ mod machines;
 mod requests;
 mod salvage;
 pub mod unapplied;
+pub mod unchecked;
 
 use std::sync::Arc;
 
 use strongroom_values::deposit::RowNotes;
-use strongroom_values::ids::{Identity, Invalid, LogPosition, RequestId, Timestamp};
+use strongroom_values::ids::{Identity, Invalid, LogPosition, RequestId, Role, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
@@ -33,7 +34,7 @@ use self::access::{
 };
 pub use self::audit::reconcile::check as check_entry;
 use self::audit::{audit_expiry, notify, reconcile};
-pub use self::cluster::feature_level::too_new;
+
 pub use self::cluster::nodes::{
     KEYRING_MAX_BYTES, NODE_ADDRESS_MAX_BYTES, RECIPIENT_MAX_BYTES, ZONE_MAX_BYTES,
 };
@@ -60,7 +61,6 @@ use crate::cluster::ClusterRecord;
 use crate::command::filing::{Filing, SealedCopy, SealingRequest};
 use crate::command::{Action, Command, Reply};
 use crate::latest::{AddedAction, Answer, Credential, Denial, Event, Source};
-use crate::legacy;
 pub use crate::policy::reason::{REASON_MAX_BYTES, check_reason};
 use crate::policy::{Operation, allows, is_second};
 use crate::reports::lookup;
@@ -96,7 +96,7 @@ impl Command {
             outcome
         });
         let denial = match outcome {
-            Err(ApplyError::Denied(denial)) if !legacy::DENIALS_AS_TEXT.holds(state)? => Some(denial),
+            Err(ApplyError::Denied(denial)) => Some(denial),
             Ok(_) => pending_import_denial,
             Err(_) => None,
         };
@@ -133,16 +133,25 @@ impl<'a> ApplyContext<'a> {
         let cluster_name = match (&cluster, command.action.released()) {
             (Some(cluster), _) => &cluster.name,
             (None, Some(Action::Initialize(first))) => &first.name,
-            (None, _) => return Err(Refusal::Conflict("the cluster is not initialised".to_owned()).into()),
+            (None, _) => return Err(Refusal::Conflict(
+                "the cluster is not initialised yet. Finish `strongroom setup`, or run `strongroom init` if \
+                 you use your own CA"
+                    .to_owned(),
+            )
+            .into()),
         };
         if command.by.cluster != *cluster_name {
-            let why = format!("{} is an identity of another cluster than {cluster_name}", command.by);
+            let why = format!(
+                "the certificate of {} was issued for another cluster. Use a profile of the cluster \
+                 {cluster_name}",
+                command.by
+            );
             return Err(Refusal::Denied(why).into());
         }
         check_source("source", &command.source)?;
-        feature_level::check(state, command)?;
+
         // After this check, a caller that is not a device has a credential that proves it, and so can be trusted.
-        if command.lacks_credential() && !legacy::CREDENTIAL_IN_ADDRESS.holds(state)? {
+        if command.lacks_credential() {
             return Err(Denial::NoCredential.into());
         }
         if let Some(profile) = command.source.profile() {
@@ -155,28 +164,28 @@ impl<'a> ApplyContext<'a> {
         if !is_about_session && blocks_caller(state, &command.by, &command.source.credential)? {
             return Err(Disabled::refusal().into());
         }
+        Ok((Self::new(state, position, command)?, cluster))
+    }
+
+    fn new(
+        state: &'a mut dyn State,
+        position: LogPosition,
+        command: &'a Command,
+    ) -> Result<Self, StateError> {
         let heads: Heads = state.row(ONLY_ROW)?.unwrap_or_default();
-        let at = command.at.max(heads.last_stamp);
-        let heads_before = heads.clone();
-        let batch = batch::BatchNotes::default();
-        let (sealings, import, decided) = (&[], None, salvage::Decided::default());
-        let imported = control::users::ImportedUsers::default();
-        Ok((
-            Self {
-                state,
-                command,
-                position,
-                at,
-                heads,
-                heads_before,
-                sealings,
-                import,
-                batch,
-                decided,
-                imported,
-            },
-            cluster,
-        ))
+        Ok(Self {
+            state,
+            command,
+            position,
+            at: command.at.max(heads.last_stamp),
+            heads_before: heads.clone(),
+            heads,
+            sealings: &[],
+            import: None,
+            batch: batch::BatchNotes::default(),
+            decided: salvage::Decided::default(),
+            imported: control::users::ImportedUsers::default(),
+        })
     }
 
     fn dispatch(&mut self, cluster: Option<&ClusterRecord>) -> Result<Reply, ApplyError> {
@@ -288,7 +297,7 @@ impl<'a> ApplyContext<'a> {
                 inventory::apply(self, machines.iter().map(|(machine, notes)| (machine, *notes)))
             }
             Filing::Correct(correction) => correction::apply(self, correction),
-            Filing::IndexSecrets => feature_level::continue_migration(self),
+            Filing::IndexSecrets => Ok(Reply::Reviewed),
         }
     }
 
@@ -322,11 +331,11 @@ impl<'a> ApplyContext<'a> {
         &self.command.by
     }
 
-    /// Refuses a caller whose role does not allow `operation`. The refusal reads `role <role> <verdict>`, for example
-    /// "role agent may not import people".
-    fn check_role(&self, operation: Operation, verdict: &str) -> Result<(), Refusal> {
+    /// Refuses a caller whose role does not allow `operation`. `action` completes the refusal, as in
+    /// "the role agent may not import people".
+    fn check_role(&self, operation: Operation, action: &str) -> Result<(), Refusal> {
         let role = self.by().role;
-        if allows(role, operation) { Ok(()) } else { Err(Refusal::Denied(format!("role {role} {verdict}"))) }
+        if allows(role, operation) { Ok(()) } else { Err(role_refusal(role, action)) }
     }
 
     /// Checks that the caller may approve a request that `requester` has made. `self_approval_refusal` is the text of
@@ -340,16 +349,22 @@ impl<'a> ApplyContext<'a> {
 
     /// Like [`ApplyContext::check_role`], but also allows a member node. That grants nothing new, because root on a
     /// node's host could invite an operator anyway.
-    fn check_role_or_member(&self, operation: Operation, verdict: &str) -> Result<(), ApplyError> {
+    fn check_role_or_member(&self, operation: Operation, action: &str) -> Result<(), ApplyError> {
         if let Some(id) = self.by().node_id()
-            && !legacy::ONLY_PEOPLE_MEND_NODES.holds(self.state)?
             && lookup::node(self.state, id)?.is_some()
             && !lookup::has_departed(self.state, id)?
         {
             return Ok(());
         }
-        Ok(self.check_role(operation, verdict)?)
+        Ok(self.check_role(operation, action)?)
     }
+}
+
+/// The refusal of a caller whose `role` does not allow `action`.
+fn role_refusal(role: Role, action: &str) -> Refusal {
+    Refusal::Denied(format!(
+        "the role {role} may not {action}. Use a profile with another role, or ask a colleague who has one"
+    ))
 }
 
 /// Checks the size limits of a caller's address, and of the subject and scope of the caller's account.
@@ -359,7 +374,14 @@ fn check_source(field: &str, source: &Source) -> Result<(), Invalid> {
         scope.check()?;
         fits &= subject.0.len() <= SUBJECT_MAX_BYTES;
     }
-    if fits { Ok(()) } else { Err(Invalid::new(field, format!("at most {SOURCE_ADDRESS_MAX_BYTES} bytes"))) }
+    if fits {
+        Ok(())
+    } else {
+        Err(Invalid::new(
+            field,
+            format!("The value is too long. Shorten it to at most {SOURCE_ADDRESS_MAX_BYTES} bytes."),
+        ))
+    }
 }
 
 /// Checks that a command has between 1 and `max` items.
@@ -367,7 +389,7 @@ fn check_count(field: &str, count: usize, max: usize) -> Result<(), Invalid> {
     if (1..=max).contains(&count) {
         return Ok(());
     }
-    Err(Invalid::new(field, format!("1 to {max} at once, not {count}")))
+    Err(Invalid::new(field, format!("The list has {count} entries. Send 1 to {max} in one request.")))
 }
 
 /// Why applying a command ended early.

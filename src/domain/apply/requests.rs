@@ -13,7 +13,6 @@ use crate::command::filing::Filing;
 use crate::command::requests::{REQUESTS_MAX, RequestRow, RequestSlot};
 use crate::command::{Action, Command, Reply};
 use crate::latest::{Denial, RequestFields};
-use crate::legacy;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::number_key;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
@@ -31,7 +30,10 @@ pub(crate) fn answered(context: &ApplyContext<'_>) -> Result<Option<Reply>, Appl
     let request = context.command.request;
     let Some(row) = context.state.row::<RequestRow>(&request.row_key())? else { return Ok(None) };
     if row.digest != digest(context.command) {
-        let why = format!("request id {request} was used for another request: draw a new one for each");
+        let why = format!(
+            "the request ID {request} was already used for a different request. Use a new ID (or \
+             idempotency key) for each new request"
+        );
         return Err(Refusal::Conflict(why).into());
     }
     if matches!(row.reply, Reply::Refused(_))
@@ -59,10 +61,8 @@ pub(crate) fn remember(context: &mut ApplyContext<'_>, reply: Reply) -> Result<R
 /// Remembers that this request is denied, and returns that error.
 pub(crate) fn remember_denial(context: &mut ApplyContext<'_>, denial: Denial) -> Result<Reply, ApplyError> {
     remember(context, Reply::Refused(denial.into()))?;
-    if !legacy::DENIALS_AS_TEXT.holds(context.state)? {
-        RequestFields { denial: Some(denial), ..RequestFields::default() }
-            .put(context.state, &context.command.request.row_key());
-    }
+    RequestFields { denial: Some(denial), ..RequestFields::default() }
+        .put(context.state, &context.command.request.row_key());
     Err(denial.into())
 }
 

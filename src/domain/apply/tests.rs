@@ -21,7 +21,6 @@ use crate::machines::reported::MachineReport;
 use crate::machines::reported::history::CHANGES_MAX;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::reports::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, Query};
-use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
 use crate::state::{Row as _, Table};
 use crate::testing::{TestReplica, apply, command, escrow, machine, report, reveal};
@@ -29,31 +28,6 @@ use crate::testing::{TestReplica, apply, command, escrow, machine, report, revea
 /// An escrow that names a user of the machine.
 fn seen(user: String) -> Action {
     Action::Escrow(Escrow { user: Some(user.parse().unwrap()), ..escrow(1) })
-}
-
-#[test]
-fn the_user_seen_longest_ago_is_forgotten_if_there_are_too_many() {
-    let mut replica = TestReplica::new(FeatureLevel::FIRST);
-    let user = |number: usize| format!(r"CORP\user{number}");
-    let mut saw = |user: String| {
-        replica.apply_at(Role::Importer, Timestamp(replica.index), seen(user));
-    };
-    for number in 0..USERS_PER_MACHINE_MAX {
-        saw(user(number));
-    }
-    // The first is seen again, so the second is now the one seen longest ago.
-    saw(user(0).to_lowercase());
-    saw(user(USERS_PER_MACHINE_MAX));
-
-    let users = lookup::machine(&replica.state, &machine()).unwrap().unwrap().users;
-    let last_two: Vec<String> = users[USERS_PER_MACHINE_MAX - 2..].iter().map(ToString::to_string).collect();
-    assert_eq!(last_two, [user(0).to_lowercase(), user(USERS_PER_MACHINE_MAX)]);
-    assert_eq!(replica.state.count(Table::UserMachine), USERS_PER_MACHINE_MAX);
-    let found = |number| {
-        let query = Query { user: Some(user(number).parse().unwrap()), ..Query::default() };
-        lookup::find(&replica.state, &query).unwrap().keys.len()
-    };
-    assert_eq!((found(0), found(1), found(2)), (1, 0, 1));
 }
 
 /// How many keys of the machine an escrow looks at.
@@ -64,7 +38,7 @@ fn looked_at(replica: &TestReplica) -> usize {
 #[test]
 #[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn a_machine_that_rotates_for_years_always_has_room_and_no_escrow_looks_at_what_it_left_behind() {
-    let mut replica = TestReplica::new(FeatureLevel::MACHINES);
+    let mut replica = TestReplica::new();
     let rotations = KEYS_PER_MACHINE_MAX as u128 + 50;
     for number in 1..=rotations {
         let next = escrow(number);
@@ -89,7 +63,7 @@ fn a_machine_that_rotates_for_years_always_has_room_and_no_escrow_looks_at_what_
 
 #[test]
 fn a_machine_that_confirms_nothing_has_room_until_it_keeps_too_many_within_a_day() {
-    let mut replica = TestReplica::new(FeatureLevel::MACHINES);
+    let mut replica = TestReplica::new();
     replica.apply(Role::Importer, Action::Escrow(escrow(1)));
     fill(&mut replica, KEYS_PER_MACHINE_MAX);
     let mut keep = |number: u128, at: u64, given_way: &[u64]| {
@@ -121,12 +95,21 @@ fn fill(replica: &mut TestReplica, count: usize) {
 
 #[test]
 fn a_machine_with_the_most_keys_gets_no_other_but_keeps_answering_for_those_it_has() {
-    let mut replica = TestReplica::new(FeatureLevel::FIRST);
+    let mut replica = TestReplica::new();
     let most = KEYS_PER_MACHINE_MAX as u128;
     replica.apply(Role::Importer, Action::Escrow(escrow(1)));
     fill(&mut replica, KEYS_PER_MACHINE_MAX - 1);
     let last = replica.apply(Role::Importer, Action::Escrow(escrow(most)));
-    assert!(matches!(last, Reply::Escrowed(kept) if kept.keys_left == Some(0)), "said before it is refused");
+    assert!(matches!(last, Reply::Escrowed(_)));
+    // As many as give way within a day have done so.
+    for number in [1, 4_096] {
+        replica.state.put(&OlderKey {
+            machine: machine(),
+            number,
+            key_id: escrow(1).key_id,
+            at: Timestamp(1),
+        });
+    }
     let before = replica.state.clone();
     let reply = replica.apply(Role::Importer, Action::Escrow(escrow(most + 1)));
     assert!(matches!(reply, Reply::Refused(Refusal::Conflict(why)) if why.contains("1024 keys")));
@@ -144,7 +127,7 @@ fn a_machine_with_the_most_keys_gets_no_other_but_keeps_answering_for_those_it_h
 
 #[test]
 fn a_brief_search_finds_what_a_search_finds_or_says_that_it_would_take_longer() {
-    let mut replica = TestReplica::new(FeatureLevel::FIRST);
+    let mut replica = TestReplica::new();
     for number in 1..=FIND_BRIEFLY_ROWS_MAX as u128 + 1 {
         replica.apply(Role::Importer, Action::Escrow(escrow(number)));
         for limit in [0, 1] {
@@ -160,7 +143,7 @@ fn a_brief_search_finds_what_a_search_finds_or_says_that_it_would_take_longer() 
 #[test]
 #[cfg_attr(not(thorough), ignore = "CI runs it")]
 fn the_oldest_remembered_request_is_forgotten_and_the_others_are_not() {
-    let mut replica = TestReplica::new(FeatureLevel::FIRST);
+    let mut replica = TestReplica::new();
     replica.apply(Role::Importer, Action::Escrow(escrow(1)));
     let [first, second] = [1, 2].map(|n| command(u128::MAX - n, Role::HelpdeskAdvanced, reveal()));
     let first_reply = replica.again(&first);
@@ -179,7 +162,7 @@ fn the_oldest_remembered_request_is_forgotten_and_the_others_are_not() {
 
 #[test]
 fn a_search_that_matches_nothing_ends_and_says_that_it_did_not_look_at_everything() {
-    let mut replica = TestReplica::new(FeatureLevel::FIRST);
+    let mut replica = TestReplica::new();
     replica.apply(Role::Importer, Action::Escrow(escrow(0)));
     let key: KeyRecord = lookup::key(&replica.state, KeyId(Uuid::nil())).unwrap().unwrap();
     for number in 1..=FIND_ROWS_MAX as u128 {
@@ -197,7 +180,7 @@ fn a_search_that_matches_nothing_ends_and_says_that_it_did_not_look_at_everythin
 #[test]
 fn a_retired_or_pending_key_stays_so_when_it_is_revealed() {
     for state in [KeyState::Retired, KeyState::Pending] {
-        let mut replica = TestReplica::new(FeatureLevel::FIRST);
+        let mut replica = TestReplica::new();
         replica.apply(Role::Importer, Action::Escrow(escrow(1)));
         let id = KeyId(Uuid::from_u128(1));
         let key = lookup::key(&replica.state, id).unwrap().unwrap();
@@ -209,7 +192,7 @@ fn a_retired_or_pending_key_stays_so_when_it_is_revealed() {
 
 #[test]
 fn a_replica_that_lost_a_row_stops_instead_of_answering() {
-    let mut replica = TestReplica::new(FeatureLevel::FIRST);
+    let mut replica = TestReplica::new();
     replica.apply(Role::Importer, Action::Escrow(escrow(1)));
     replica.state.delete::<MachineRecord>(&machine().row_key());
     let before = replica.state.clone();
@@ -224,7 +207,7 @@ fn a_replica_that_lost_a_row_stops_instead_of_answering() {
 
 #[test]
 fn a_source_address_is_bounded() {
-    let mut replica = TestReplica::new(FeatureLevel::FIRST);
+    let mut replica = TestReplica::new();
     let mut long = command(7, Role::Importer, Action::Escrow(escrow(1)));
     long.source.address = "x".repeat(SOURCE_ADDRESS_MAX_BYTES + 1);
     assert!(
@@ -245,7 +228,7 @@ fn compliance(replica: &mut TestReplica, reports: Vec<MachineReport>) -> Reply {
 
 #[test]
 fn a_batch_of_uploads_is_bounded() {
-    let mut replica = TestReplica::new(FeatureLevel::COMPLIANCE);
+    let mut replica = TestReplica::new();
     let contact = Contact { machine: machine(), at: Timestamp(1), digest: [0; 32] };
     for count in [0, COMPLIANCE_BATCH_MAX + 1] {
         let before = replica.state.clone();
@@ -261,7 +244,7 @@ fn a_batch_of_uploads_is_bounded() {
 
 #[test]
 fn the_history_of_a_machine_is_bounded_and_no_row_of_it_stays_behind() {
-    let mut replica = TestReplica::new(FeatureLevel::COMPLIANCE);
+    let mut replica = TestReplica::new();
     for at in 0..CHANGES_MAX as u64 + 9 {
         compliance(&mut replica, vec![report("PC-0001", at, at % 2)]);
     }
@@ -274,7 +257,7 @@ fn the_history_of_a_machine_is_bounded_and_no_row_of_it_stays_behind() {
 
 #[test]
 fn apply_checks_reports_again() {
-    let mut replica = TestReplica::new(FeatureLevel::COMPLIANCE);
+    let mut replica = TestReplica::new();
     let long = MachineReport { model: "x".repeat(TEXT_MAX_BYTES + 1), ..report("PC-0001", 1, 1) };
     let before = replica.state.clone();
     let Reply::ComplianceNoted(outcomes) = compliance(&mut replica, vec![long]) else { panic!("noted") };
@@ -286,7 +269,7 @@ fn apply_checks_reports_again() {
 
 #[test]
 fn an_import_forgets_no_user_that_a_device_named() {
-    let mut replica = TestReplica::new(FeatureLevel::COMPLIANCE);
+    let mut replica = TestReplica::new();
     let user = |number: usize| format!(r"CORP\user{number}");
     for number in 2..USERS_PER_MACHINE_MAX {
         replica.apply(Role::Importer, seen(user(number)));
@@ -301,10 +284,8 @@ fn an_import_forgets_no_user_that_a_device_named() {
     let reply = replica.apply(Role::Importer, Action::ImportMachines(import.clone()));
     assert_eq!(reply, Reply::MachinesImported(vec![ImportOutcome::Noted]));
     let users = lookup::machine(&replica.state, &machine()).unwrap().unwrap().users;
-    assert_eq!((users.len(), replica.state.count(Table::UserMachine)), (64, 64));
-    let first: Vec<String> = users[..3].iter().map(ToString::to_string).collect();
-    // All of the others were seen at one time, and then their names decide.
-    assert_eq!(first, [r"CORP\y".to_owned(), r"CORP\z".to_owned(), user(10)], "the last of them, in front");
+    assert_eq!((users.len(), replica.state.count(Table::UserMachine)), (65, 65));
+    assert!((2..USERS_PER_MACHINE_MAX).all(|number| users.contains(&user(number).parse().unwrap())));
     let reply = replica.apply(Role::Importer, Action::ImportMachines(import));
     assert_eq!(reply, Reply::MachinesImported(vec![ImportOutcome::KnownBefore]));
     for count in [0, MACHINES_PER_ENTRY_MAX + 1] {
@@ -315,7 +296,7 @@ fn an_import_forgets_no_user_that_a_device_named() {
 
 /// A cluster that has a desk, and a key that every reveal needs an approval for.
 fn with_approvals() -> TestReplica {
-    let mut replica = TestReplica::new(FeatureLevel::DESK);
+    let mut replica = TestReplica::new();
     let policy = r#"{"approval": {"machines": ["*"]}}"#.to_owned();
     replica.apply(Role::Officer, Action::SetPolicy(SetPolicy { policy, replaces: 0 }));
     replica.apply(Role::Importer, Action::Escrow(escrow(1)));
@@ -334,7 +315,7 @@ fn a_reveal_for_which_too_many_wait_already_is_on_record_as_denied() {
     replica.state.put(&Approval { key_id: KeyId(Uuid::from_u128(7 << 96)), ..waiting.clone() });
     let reply = replica.apply(Role::HelpdeskAdvanced, reveal());
     assert!(
-        matches!(&reply, Reply::Refused(Refusal::Conflict(why)) if why.contains("wait for a second person")),
+        matches!(&reply, Reply::Refused(Refusal::Conflict(why)) if why.contains("are waiting for approval")),
         "{reply:?}"
     );
     let newest = lookup::heads(&replica.state).unwrap().audit.sequence;

@@ -146,13 +146,12 @@ mod tests {
     use super::*;
     use crate::command::filing::{Correction, Filing};
     use crate::command::{Action, BatchedEscrow, Escrow};
-    use crate::state::features::FeatureLevel;
     use crate::state::memory::Memory;
     use crate::testing::{TestReplica, cut_off, escrow};
 
     /// The state in which `replica` is offered the key that another leader has stored for a command.
     fn offered(replica: &TestReplica, role: Role, action: Action) -> Option<KeyState> {
-        let mut other = TestReplica::new(FeatureLevel::VERSION_0_2);
+        let mut other = TestReplica::new();
         other.apply(role, action);
         let found = cut_off(&Memory::new(), &other.state);
         found.keys.first()?.judged(&replica.state).unwrap().map(|found| found.key.state)
@@ -160,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_key_counts_for_its_machine_only_if_nothing_speaks_against_it() {
-        let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+        let mut replica = TestReplica::new();
         replica.apply(Role::Importer, Action::Escrow(escrow(1)));
         let direct = |replica: &TestReplica, escrow| offered(replica, Role::Importer, Action::Escrow(escrow));
         assert_eq!(direct(&replica, escrow(1)), None, "it is stored");
@@ -183,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_late_key_brings_no_machine_back_into_use() {
-        let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+        let mut replica = TestReplica::new();
         replica.apply_at(Role::Importer, Timestamp(2 * DAY_MS), Action::Escrow(escrow(1)));
         let unknown = Escrow { machine: "PC-0002".parse().unwrap(), ..escrow(3) };
         assert_eq!(offered(&replica, Role::Importer, Action::Escrow(unknown)), Some(KeyState::Disputed));

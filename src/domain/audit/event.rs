@@ -57,7 +57,7 @@ pub enum AuditEvent {
         /// The identity of the history that ended.
         previous: ClusterId,
     },
-    /// The feature level was raised: commands of a newer release are allowed.
+    /// The feature level was raised: every member runs a release that supports it.
     FeatureLevelRaised {
         /// The new level.
         level: FeatureLevel,

@@ -63,7 +63,10 @@ impl Period {
         let first_day = until.0.div_ceil(DAY_MS).saturating_sub(PERIOD_DAYS_DEFAULT);
         let since = since.unwrap_or(Timestamp(first_day * DAY_MS));
         if since >= until {
-            return Err(Invalid::new("since", format!("a time before the end of the period, {until}")));
+            return Err(Invalid::new(
+                "since",
+                format!("The period begins after its end. Give a start time before {}.", until.minute()),
+            ));
         }
         Ok(Self { since: TextTime(since), until: TextTime(until) })
     }

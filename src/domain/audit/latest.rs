@@ -137,6 +137,13 @@ pub enum AddedEvent {
         /// Its new state.
         is_enabled: bool,
     },
+    /// The cluster goes on with the data that one node has converted from release 0.4.0 or earlier.
+    ClusterUpgraded {
+        /// The feature level of the old data.
+        from_level: u32,
+        /// How many entries of the old log that node has executed by the new rules.
+        executed_again: u64,
+    },
     /// Shows that every reader of the trail takes an added event.
     #[cfg(test)]
     ExampleNoted {
@@ -204,6 +211,7 @@ impl Event {
             Self::Released(event) => Facts::of(event),
             Self::Added(added) => match *added {
                 AddedEvent::NodeMoved { .. }
+                | AddedEvent::ClusterUpgraded { .. }
                 | AddedEvent::ControlSwitched { .. }
                 | AddedEvent::RequestMade { .. }
                 | AddedEvent::RequestDecided { granted: true, .. }
@@ -231,7 +239,7 @@ impl Event {
         match self {
             Self::Released(event) => EventKind::of(event),
             Self::Added(added) => match *added {
-                AddedEvent::NodeMoved { .. } => EventKind::Cluster,
+                AddedEvent::NodeMoved { .. } | AddedEvent::ClusterUpgraded { .. } => EventKind::Cluster,
                 // Readers expect a policy in every record of the kind `Policy`, and the switch has none.
                 AddedEvent::ChangeSalvaged { .. }
                 | AddedEvent::BlockLifted { .. }

@@ -12,13 +12,11 @@
 //! | [`expiry`] | where the trail begins once old records have expired |
 //! | [`query`] | reads the trail in pages |
 //! | `whereabouts` | the machines that the key of a reveal has belonged to |
-//! | `earlier_releases` | the leavers of level 12, whom only the trail knows |
 //! | [`journal`] | the decisions of a node without a quorum |
 //! | [`key_requests`] | recent requests for keys, and what became of them |
 //! | [`notify`] | how far each receiver of notifications has come in the trail |
 
 pub mod context;
-pub mod earlier_releases;
 pub mod event;
 pub mod evidence;
 pub mod expiry;

@@ -81,8 +81,10 @@ pub fn check_receiver_name(name: &str) -> Result<(), Invalid> {
     if (1..=RECEIVER_NAME_MAX_BYTES).contains(&name.len()) && name.bytes().all(is_allowed) {
         return Ok(());
     }
-    let expected =
-        format!("1 to {RECEIVER_NAME_MAX_BYTES} lower-case letters, digits, hyphens or underscores");
+    let expected = format!(
+        "1 to {RECEIVER_NAME_MAX_BYTES} characters: only the lower-case letters a to z, digits, hyphens \
+             and underscores, as in siem-1"
+    );
     Err(Invalid::new("receiver", expected))
 }
 

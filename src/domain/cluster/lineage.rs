@@ -5,7 +5,6 @@ use strongroom_values::ids::{NodeId, RequestId};
 use strongroom_values::lineage::{Fork, PREDECESSORS_MAX};
 
 use super::lookup;
-use crate::legacy;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
 
@@ -36,9 +35,6 @@ impl Lineage {
 
     /// Notes that the cluster in `state` is replaced. Call it before its members are changed.
     pub(crate) fn extend(state: &mut dyn State, fork: Fork, token: RequestId) -> Result<(), StateError> {
-        if legacy::NO_LINEAGE.holds(state)? {
-            return Ok(());
-        }
         let (Self(mut predecessors), departed) = (Self::read(state)?, lookup::departed(state)?);
         let members = lookup::nodes(state)?.into_iter();
         let members = members.filter(|node| departed.iter().all(|gone| gone.id != node.id));

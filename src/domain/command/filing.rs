@@ -28,8 +28,7 @@ pub enum Filing {
     ImportMachines(Vec<(ImportedMachine, RowNotes)>),
     /// Correct or erase what is stored.
     Correct(Correction),
-    /// Add the next keys of an older release to the [index of secrets](crate::keys::sources::SecretRecord). After
-    /// the keys, store its next released names.
+    /// Does nothing. Old logs have this command, and it keeps the numbers of the variants.
     IndexSecrets,
 }
 

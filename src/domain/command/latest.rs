@@ -17,10 +17,8 @@ use crate::access::people::accounts::ImportedAccount;
 use crate::access::records::denial::Denial;
 use crate::access::records::listings::DeviceFact;
 use crate::compliance::latest::AgentReport;
-use crate::legacy;
 use crate::machines::reported::MachineReport;
 use crate::salvage::LostChange;
-use crate::state::features::FeatureLevel;
 use crate::state::growth::{Grown, WithFields};
 
 /// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
@@ -113,11 +111,11 @@ pub struct NodePlace {
 pub struct Answer {
     /// The outcome.
     pub reply: Reply,
-    /// The rule behind a denial, from level 13 on. With the reply of an import, it says that some changes are left out.
+    /// The rule behind a denial. With the reply of an import, it says that some changes are left out.
     pub denial: Option<Denial>,
 }
 
-/// A command as the log has it.
+/// A command as a node forwards it to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredCommand<'a> {
     request: RequestId,
@@ -142,17 +140,12 @@ struct AnswerFields {
 }
 
 impl Command {
-    /// The form that every member of a cluster at `level` can decode, if that level
-    /// [allows the command](Command::required_level).
-    pub fn stored(&self, level: FeatureLevel) -> StoredCommand<'_> {
+    /// The form in which the command is encoded.
+    pub fn stored(&self) -> StoredCommand<'_> {
         let Self { request, at, by, source, action } = self;
-        let (source, fields) =
-            if legacy::CREDENTIAL_IN_ADDRESS.holds_at(level) || source.credential == Credential::Unstated {
-                (source.for_command_at(level), None)
-            } else {
-                let Source { node, address, credential } = source.clone();
-                (source::Source { node, address }, Some(CommandFields { credential }))
-            };
+        let Source { node, address, credential } = source.clone();
+        let source = source::Source { node, address };
+        let fields = (credential != Credential::Unstated).then_some(CommandFields { credential });
         let action = WithFields { value: Cow::Borrowed(action), fields };
         StoredCommand { request: *request, at: *at, by: Cow::Borrowed(by), source, action }
     }
@@ -186,7 +179,7 @@ impl Command {
 
     /// Whether the caller may be a device that chose its own name, and the command does not say if it is. An enrolment
     /// and an invitation bring their own proof, and a sign-in is about no machine.
-    pub(crate) fn lacks_credential(&self) -> bool {
+    pub fn lacks_credential(&self) -> bool {
         self.source.credential == Credential::Unstated
             && matches!(self.by.role, Role::Agent | Role::Importer)
             && !matches!(
@@ -203,18 +196,11 @@ impl<'a> From<&'a Command> for Cow<'a, Command> {
 }
 
 impl StoredCommand<'_> {
-    /// The lowest level whose members can decode this form.
-    pub fn level_of_form(&self) -> FeatureLevel {
-        if self.action.fields.is_some() { FeatureLevel::VERSION_0_3 } else { FeatureLevel::FIRST }
-    }
-
     /// The command.
     pub fn into_command(self) -> Command {
         let Self { request, at, by, source, action: WithFields { value, fields } } = self;
-        let source = match fields {
-            Some(CommandFields { credential }) => Source::new(source.node, source.address).with(credential),
-            None => source.parsed(),
-        };
+        let credential = fields.map_or(Credential::Unstated, |fields| fields.credential);
+        let source = Source::new(source.node, source.address).with(credential);
         Command { request, at, by: by.into_owned(), source, action: value.into_owned() }
     }
 }

@@ -2,7 +2,6 @@
 
 pub mod filing;
 pub mod latest;
-mod level;
 pub mod opened;
 mod reply;
 pub mod requests;
@@ -51,7 +50,7 @@ pub enum Action {
     Reveal(Reveal),
     /// Register a node and hand it the keyring.
     AdmitNode(AdmitNode),
-    /// Allow the commands of a newer release. Every member can apply those of this level.
+    /// Allow the row formats of a newer release. Every member can read those of this level.
     RaiseFeatureLevel(FeatureLevel),
     /// Begin a new history on what one node has, after a quorum was lost for ever.
     RecoverCluster(RecoverCluster),
@@ -99,7 +98,7 @@ pub enum Action {
     Salvage(Vec<SalvagedKey>),
     /// As [`Action::EscrowMany`], with what the source says beside the keys.
     ImportKeys(Vec<ImportedKey>),
-    /// Migrate machines that older releases stored. At most
+    /// Join machines that are stored twice, or index their names. At most
     /// [`REVIEWED_PER_ENTRY_MAX`](crate::apply::REVIEWED_PER_ENTRY_MAX). An empty list says that all are
     /// done.
     Review(Vec<ReviewedMachine>),
@@ -294,7 +293,7 @@ impl From<ImportedKey> for BatchedEscrow {
     }
 }
 
-/// A machine to migrate, as an older release stored it.
+/// A machine to join with another, or whose names are missing in the index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReviewedMachine {
     /// The machine.

@@ -208,8 +208,7 @@ pub struct Escrowed {
     pub position: LogPosition,
     /// Whether it was stored before this command.
     pub already_escrowed: bool,
-    /// How many more keys the machine can have, if this command stored the key. `None` from
-    /// [`FeatureLevel::MACHINES`] on, where there is always a free place.
+    /// Always `None`, because there is always a free place. The field keeps the layout of stored replies.
     pub keys_left: Option<usize>,
 }
 

@@ -128,7 +128,7 @@ impl Exemption {
 }
 
 /// Recent requests of one person for exemptions: see
-/// [`EXEMPTION_REQUESTS_PER_HOUR_MAX`](crate::apply::EXEMPTION_REQUESTS_PER_HOUR_MAX), or by a higher limit from feature level 13 on.
+/// [`EXEMPTION_REQUESTS_PER_HOUR_MAX`](crate::apply::EXEMPTION_REQUESTS_PER_HOUR_MAX).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExemptionTally {
     /// The person.

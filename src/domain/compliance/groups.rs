@@ -69,10 +69,12 @@ impl CompliancePolicy {
         for GroupSettings { group, .. } in &self.groups {
             let expected = match reveals.groups.get(group) {
                 None => format!(
-                    "the group {group} in the policy of reveals, as long as the compliance policy has settings for it"
+                    "The compliance policy has settings for the group {group}, but the access policy does \
+                     not define that group. Define it there, or remove its settings first."
                 ),
                 Some(patterns) if patterns.iter().any(|pattern| is_of_people(pattern)) => format!(
-                    "only machines in the group {group}, as long as the compliance policy has settings for it: a device could choose its group by the users that it reports"
+                    "The group {group} has compliance settings, so it cannot select computers by user: a \
+                     computer could then choose its own group. List only computer names and OUs in it."
                 ),
                 Some(_) => continue,
             };
@@ -156,7 +158,10 @@ impl GroupSettings {
 /// Checks the bounds and the values of the setting `groups`.
 pub(super) fn check(groups: &[GroupSettings]) -> Result<(), Invalid> {
     if groups.len() > GROUPS_MAX {
-        return Err(Invalid::new("policy.groups", format!("at most {GROUPS_MAX} groups")));
+        return Err(Invalid::new(
+            "policy.groups",
+            format!("The list is too long. Shorten it to at most {GROUPS_MAX} groups."),
+        ));
     }
     check_set("groups", &groups.iter().map(|settings| &settings.group).collect::<Vec<_>>())?;
     for (index, settings) in groups.iter().enumerate() {

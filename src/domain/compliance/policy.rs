@@ -116,11 +116,6 @@ impl CompliancePolicy {
         serde_json::to_string(self).expect("names and numbers only, by construction")
     }
 
-    /// Whether releases before 0.2.0 can read it.
-    pub fn is_released(&self) -> bool {
-        !self.enforce && self.organisation.is_empty() && self.groups.is_empty()
-    }
-
     /// Checks ciphers, lists, days and texts.
     ///
     /// # Errors
@@ -162,7 +157,7 @@ pub(super) fn check_cipher(name: &str, minimum: Option<Cipher>) -> Result<(), In
         return Ok(());
     }
     let ranked = Cipher::RANKED.map(Cipher::as_str).join(", ");
-    Err(Invalid::new(format!("{FIELD}.{name}"), format!("one of {ranked}, or null for any")))
+    Err(Invalid::new(format!("{FIELD}.{name}"), format!("one of {ranked}. To accept any cipher, write null")))
 }
 
 pub(super) fn check_days(name: &str, days: u32, least: u32) -> Result<(), Invalid> {
@@ -176,7 +171,9 @@ pub(super) fn check_days(name: &str, days: u32, least: u32) -> Result<(), Invali
 pub(super) fn check_set<T: PartialEq>(name: &str, list: &[T]) -> Result<(), Invalid> {
     match (1..list.len()).find(|index| list[..*index].contains(&list[*index])) {
         None => Ok(()),
-        Some(index) => Err(Invalid::new(format!("{FIELD}.{name}[{index}]"), "each once")),
+        Some(index) => {
+            Err(Invalid::new(format!("{FIELD}.{name}[{index}]"), "This entry is listed twice. Remove one."))
+        }
     }
 }
 

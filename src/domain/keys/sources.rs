@@ -1,11 +1,9 @@
-//! Where keys came from, and which of them have the same secret. Corrections rest on these rows, which exist from
-//! [`FeatureLevel::VERSION_0_2`](crate::state::features::FeatureLevel::VERSION_0_2) on.
+//! Where keys came from, and which of them have the same secret. Corrections rest on these rows.
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, VolumeId};
 use strongroom_values::sealed::Fingerprint;
 
-use crate::legacy;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -29,7 +27,7 @@ pub struct SecretRecord {
     pub former_ids: Vec<KeyId>,
 }
 
-/// How far the keys of older releases are in the index of secrets: one row, absent once all are.
+/// How far an old release had come in building the index of secrets. The upgrade finishes the index, and deletes this row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexProgress {
     /// The last key that is in it.
@@ -97,6 +95,13 @@ pub struct ImportLog {
 }
 
 impl SecretRecord {
+    /// Lists the key `id` as the newest copy.
+    pub fn add(&mut self, id: KeyId) {
+        self.former_ids.retain(|former| *former != id);
+        self.keys.push(id);
+        self.keys.drain(..self.keys.len().saturating_sub(COPIES_MAX));
+    }
+
     /// The record of a secret; an empty one if there is none.
     ///
     /// # Errors
@@ -165,7 +170,7 @@ impl KeySources {
     }
 
     /// Adds a claim. One that does not overrule is needless if the key is there to stay.
-    pub(crate) fn claim(&mut self, rows: &dyn Rows, claim: KeyClaim) -> Result<(), StateError> {
+    pub(crate) fn claim(&mut self, claim: KeyClaim) {
         let overrules = claim.overrules;
         // The new claim settles the place, until it is undone too.
         if !overrules && self.is_in_doubt() {
@@ -174,16 +179,12 @@ impl KeySources {
         let is_final = self.claims.iter().any(|old| old.import.is_none());
         let is_repeated = self.claims.iter().any(|old| old.import == claim.import);
         if self.is_vouched() || (!overrules && (is_final || is_repeated)) {
-            return Ok(());
+            return;
         }
         self.claims.retain(|old| old.import != claim.import);
-        if self.claims.len() >= CLAIMS_MAX && legacy::FIFTH_CLAIM_LASTS.holds(rows)? {
-            let lasting = self.ruling().map(|old| KeyClaim { import: None, overrules: false, ..old.clone() });
-            self.claims = Vec::from_iter(lasting);
-        }
+
         self.claims.push(claim);
         self.fold(overrules);
-        Ok(())
     }
 
     /// Keeps the first claim of one kind and the newest ones. One unrecorded claim stands for the others.

@@ -15,7 +15,7 @@ use strongroom_values::ids::{MachineId, Timestamp, UserName};
 
 use crate::state::rows::{joined, row, terminated};
 
-/// Most users stored for a machine up to feature level 12. Beyond it, the one seen longest ago is forgotten.
+/// Most users that come with a salvaged key.
 pub const USERS_PER_MACHINE_MAX: usize = 64;
 
 /// A computer. Over time, several [devices](crate::access::records::devices) may call under its name.
@@ -40,24 +40,6 @@ impl MachineRecord {
     pub fn first_heard_of(id: MachineId, at: Timestamp) -> Self {
         let (users, users_seen_at) = (Vec::new(), Vec::new());
         Self { id, users, users_seen_at, first_seen: at, rotation_owed_since: None }
-    }
-
-    /// Notes that `user` was seen at `at`, and returns the user who is forgotten if there are too many. That
-    /// can be `user`, if all others were seen later: news may arrive in any order.
-    pub fn saw(&mut self, user: &UserName, at: Timestamp) -> Option<UserName> {
-        let mut at = at;
-        if let Some(place) = self.users.iter().position(|known| known == user) {
-            self.users.remove(place);
-            at = at.max(self.users_seen_at.remove(place));
-        }
-        let seen = self.users_seen_at.iter().zip(&self.users);
-        let place = seen.take_while(|(then, known)| (**then, known.folded()) < (at, user.folded())).count();
-        self.users.insert(place, user.clone());
-        self.users_seen_at.insert(place, at);
-        (self.users.len() > USERS_PER_MACHINE_MAX).then(|| {
-            self.users_seen_at.remove(0);
-            self.users.remove(0)
-        })
     }
 }
 

@@ -16,10 +16,8 @@ use wildmatch::WildMatchPattern;
 use super::retention::Retention;
 pub use super::users::UserRules;
 use super::{Domains, patterns, ticket};
-use crate::legacy;
 use crate::policy::is_second;
 use crate::state::StateError;
-use crate::state::features::FeatureLevel;
 use crate::state::growth::Document;
 
 /// Longest policy as JSON, in bytes: each change stores it in an audit record.
@@ -221,7 +219,10 @@ impl Policy {
         self.retention.check()?;
         self.users.check()?;
         if self.groups.len() > PATTERNS_MAX {
-            return Err(Invalid::new("policy.groups", format!("at most {PATTERNS_MAX} groups")));
+            return Err(Invalid::new(
+                "policy.groups",
+                format!("The list is too long. Shorten it to at most {PATTERNS_MAX} groups."),
+            ));
         }
         for (name, patterns) in &self.groups {
             Self::check_group_name("policy.groups", name)?;
@@ -235,17 +236,10 @@ impl Policy {
             return Ok(());
         }
         let expected = format!(
-            "1 to {PATTERN_MAX_BYTES} letters, digits, dots, hyphens or underscores, with * and ? as wildcards"
+            "The name is not valid. Use 1 to {PATTERN_MAX_BYTES} letters, digits, dots, hyphens or \
+             underscores, without spaces. * and ? are wildcards."
         );
         Err(Invalid::new(field, expected))
-    }
-
-    /// Whether releases before 0.2.0 can read it.
-    pub fn is_released(&self) -> bool {
-        self.users.is_unset()
-            && self.retention.is_unset()
-            && self.invitations.is_unset()
-            && self.patterns().all(|pattern| patterns::is_released(pattern))
     }
 
     /// Whether `role` may reveal a secret of `kind`.
@@ -272,10 +266,13 @@ impl Policy {
         let why = if role == Role::Node {
             return Ok(());
         } else if !is_second(by, person) {
-            "nobody approves what they asked for themselves".to_owned()
+            "you cannot approve your own request. Ask another approver".to_owned()
         } else if !super::allows(role, super::Operation::Approve) || !self.approval.approvers.contains(&role)
         {
-            format!("role {role} does not approve reveals by the policy")
+            format!(
+                "the policy does not list the role {role} among the approvers of key requests. `strongroom \
+                 policy show` lists who can approve"
+            )
         } else {
             return Ok(());
         };
@@ -286,7 +283,10 @@ impl Policy {
 impl Reasons {
     fn check(&self) -> Result<(), Invalid> {
         if self.listed.len() > REASONS_MAX {
-            return Err(Invalid::new("policy.reasons.listed", format!("at most {REASONS_MAX} reasons")));
+            return Err(Invalid::new(
+                "policy.reasons.listed",
+                format!("The list is too long. Shorten it to at most {REASONS_MAX} reasons."),
+            ));
         }
         for (index, reason) in self.listed.iter().enumerate() {
             let well_formed = reason.trim() == reason
@@ -294,13 +294,15 @@ impl Reasons {
                 && !reason.chars().any(char::is_control);
             if !well_formed {
                 let expected = format!(
-                    "1 to {REASON_MAX_CHARS} characters without control characters, nor spaces at an end"
+                    "one line of 1 to {REASON_MAX_CHARS} characters, without tabs, and without spaces at \
+                     its beginning or end"
                 );
                 return Err(Invalid::new(format!("policy.reasons.listed[{index}]"), expected));
             }
         }
         if self.listed.is_empty() && !self.free_text {
-            let expected = "true as long as no reasons are listed: otherwise nobody could give one";
+            let expected = "Without free text and without listed reasons, nobody could give a reason. List at least \
+                 one reason, or allow free text.";
             return Err(Invalid::new("policy.reasons.free_text", expected));
         }
         if !(1..=REASON_MAX_CHARS).contains(&self.min_chars) {
@@ -309,24 +311,13 @@ impl Reasons {
         Ok(())
     }
 
-    /// As [`Reasons::admit`], for a reason that may end with a [`ticket`].
-    ///
-    /// # Errors
-    /// As [`Reasons::admit`].
-    pub fn admit_at(&self, level: FeatureLevel, reason: &str) -> Result<(), Invalid> {
-        let is_listed = self.listed.iter().any(|listed| listed == reason);
-        self.admit(if is_listed || legacy::NO_TICKETS.holds_at(level) {
-            reason
-        } else {
-            ticket::split(reason).0
-        })
-    }
-
-    /// Checks that `reason` is accepted.
+    /// Checks that `reason` is accepted. It may end with a [`ticket`].
     ///
     /// # Errors
     /// [`Invalid`] for the field `reason`, with the accepted ones.
     pub fn admit(&self, reason: &str) -> Result<(), Invalid> {
+        let reason =
+            if self.listed.iter().any(|listed| listed == reason) { reason } else { ticket::split(reason).0 };
         let folded = |text: &str| text.to_lowercase();
         if self.listed.iter().any(|listed| folded(listed) == folded(reason)) {
             return Ok(());
@@ -335,7 +326,8 @@ impl Reasons {
             return Ok(());
         }
         let listed = self.listed.iter().map(|reason| format!("{reason:?}")).collect::<Vec<_>>().join(", ");
-        let own = format!("at least {} characters in your own words", self.min_chars);
+        let own =
+            format!("The reason is too short. The policy requires at least {} characters.", self.min_chars);
         let expected = match (self.listed.is_empty(), self.free_text) {
             (true, _) => own,
             (false, true) => format!("one of {listed}, or {own}"),
@@ -355,7 +347,8 @@ impl RevealLimits {
         ];
         for (name, limit) in each {
             if limit.is_some_and(|limit| !(1..=REVEALS_MAX).contains(&limit)) {
-                let expected = format!("1 to {REVEALS_MAX}, or left out for no limit");
+                let expected =
+                    format!("a number of keys from 1 to {REVEALS_MAX}. For no limit, remove the setting");
                 return Err(Invalid::new(format!("policy.limits.{name}"), expected));
             }
         }
@@ -367,14 +360,18 @@ impl ApprovalRule {
     fn check(&self, groups: &BTreeMap<String, Vec<String>>) -> Result<(), Invalid> {
         check_patterns("policy.approval.machines", &self.machines)?;
         if let Some(index) = self.groups.iter().position(|group| !groups.contains_key(group)) {
-            let expected = "the name of a group in policy.groups";
+            let expected =
+                "No computer group has this name. Correct the name, or add the group to policy.groups.";
             return Err(Invalid::new(format!("policy.approval.groups[{index}]"), expected));
         }
         let can = |role: &Role| super::allows(*role, super::Operation::Approve);
         if self.approvers.is_empty() || !self.approvers.iter().all(can) {
             let can: Vec<&str> =
                 Role::ALL.iter().filter(|role| can(role)).map(|role| role.as_str()).collect();
-            return Err(Invalid::new("policy.approval.approvers", format!("some of {}", can.join(", "))));
+            return Err(Invalid::new(
+                "policy.approval.approvers",
+                format!("The approvers must be one or more of these roles: {}.", can.join(", ")),
+            ));
         }
         if !(1..=APPROVAL_MAX_MINUTES).contains(&self.expires_minutes) {
             let expected = format!("1 to {APPROVAL_MAX_MINUTES}");
@@ -386,7 +383,13 @@ impl ApprovalRule {
 
 pub(crate) fn check_patterns(field: &str, patterns: &[String]) -> Result<(), Invalid> {
     if patterns.len() > PATTERNS_MAX {
-        return Err(Invalid::new(field, format!("at most {PATTERNS_MAX} patterns")));
+        return Err(Invalid::new(
+            field,
+            format!(
+                "The list is too long. Shorten it to at most {PATTERNS_MAX} entries, for example by using the \
+             wildcard *."
+            ),
+        ));
     }
     let check = |(index, pattern): (usize, &String)| patterns::check(&format!("{field}[{index}]"), pattern);
     patterns.iter().enumerate().try_for_each(check)
@@ -473,7 +476,7 @@ mod tests {
         let policy = Policy::default();
         assert_eq!(policy.may_approve(&by(Role::Officer, "olga"), "desk1"), Ok(()));
         let own = policy.may_approve(&by(Role::HelpdeskAdvanced, "Desk1"), "desk1").unwrap_err();
-        assert!(own.to_string().contains("asked for themselves"), "another role, one person: {own}");
+        assert!(own.to_string().contains("your own request"), "another role, one person: {own}");
         policy.may_approve(&by(Role::Operator, "ops1"), "desk1").unwrap_err();
         let end_user = by(Role::SelfService, "CORP/Desk1");
         policy.may_approve(&by(Role::Officer, "desk1"), &end_user.person()).unwrap_err();

@@ -67,23 +67,33 @@ impl Domains {
     pub fn check(&self) -> Result<(), Invalid> {
         const FIELD: &str = "policy.domains";
         if self.0.len() > PATTERNS_MAX {
-            return Err(Invalid::new(FIELD, format!("at most {PATTERNS_MAX} names")));
+            return Err(Invalid::new(
+                FIELD,
+                format!("The list is too long. Shorten it to at most {PATTERNS_MAX} names."),
+            ));
         }
         let folded: BTreeSet<String> = self.0.keys().map(|name| name.to_lowercase()).collect();
         if folded.len() < self.0.len() {
-            return Err(Invalid::new(FIELD, "each name once, whatever the case"));
+            return Err(Invalid::new(
+                FIELD,
+                "A domain name is listed twice. Remove one entry: upper and lower case count as the same.",
+            ));
         }
         for (name, domain) in &self.0 {
             if ![name, domain].iter().all(|text| UserName::is_domain(text)) {
                 return Err(Invalid::new(
                     FIELD,
-                    format!("names of domains, each at most {PATTERN_MAX_BYTES} bytes"),
+                    format!(
+                        "An entry is not a domain name. Use names such as CORP or corp.example, of at most \
+                         {PATTERN_MAX_BYTES} bytes."
+                    ),
                 ));
             }
             if folded.contains(&domain.to_lowercase()) {
                 return Err(Invalid::new(
                     FIELD,
-                    "each name with the one domain it stands for, which stands for no other",
+                    "One alias of a domain points to another alias. Map every alias directly to the \
+                     domain's main name, such as corp.example to CORP.",
                 ));
             }
         }

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::Invalid;
 
 use super::{document, lookup};
-use crate::state::features::FeatureLevel;
 use crate::state::growth::{AddedSettings, Document, WithSettings};
 use crate::state::{Rows, StateError};
 
@@ -24,7 +23,7 @@ pub struct RevealSettings {
 }
 
 impl AddedSettings for RevealSettings {
-    const SETTINGS: &[(&str, FeatureLevel)] = &[("desk_groups", FeatureLevel::VERSION_0_3)];
+    const SETTINGS: &[&str] = &["desk_groups"];
 
     fn check(&self) -> Result<(), Invalid> {
         self.desk_groups.iter().try_for_each(|(name, patterns)| {
@@ -52,10 +51,6 @@ impl Policy {
 
 impl Document for document::Policy {
     const MAX_BYTES: usize = document::POLICY_MAX_BYTES;
-
-    fn level_of_parts(&self) -> Option<FeatureLevel> {
-        (!self.users.never.is_empty()).then_some(FeatureLevel::VERSION_0_3)
-    }
 
     fn check(&self) -> Result<(), Invalid> {
         self.check()

@@ -3,7 +3,6 @@
 
 pub mod document;
 mod domains;
-pub(crate) mod earlier;
 mod in_force;
 pub mod latest;
 pub mod lookup;

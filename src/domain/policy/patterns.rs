@@ -205,7 +205,9 @@ pub(super) fn check(field: &str, pattern: &str) -> Result<(), Invalid> {
         return Ok(());
     }
     let expected = format!(
-        r"the name of one machine in 1 to {PATTERN_MAX_BYTES} bytes, with - for a space, of one unit as DOMAIN/UNIT/UNIT, or of one person as DOMAIN\NAME or NAME@DOMAIN, with * and ? as wildcards"
+        "This entry is not a computer, an OU or a user. Write a computer as PC-0001 or PC-*, an OU as \
+         corp.example/Laptops/London (not as OU=London,DC=corp), and a user as CORP\\jane. An entry has at \
+         most {PATTERN_MAX_BYTES} bytes."
     );
     Err(Invalid::new(field, expected))
 }

@@ -16,6 +16,9 @@ pub fn check_reason(reason: &str) -> Result<&str, Invalid> {
     if well_formed {
         return Ok(trimmed);
     }
-    let expected = format!("why the key is needed, 1 to {REASON_MAX_BYTES} bytes without control characters");
+    let expected = format!(
+        "The reason is missing, too long or has a line break. Say why the key is needed, in one line of at \
+         most {REASON_MAX_BYTES} bytes."
+    );
     Err(Invalid::new("reason", expected))
 }

@@ -42,14 +42,16 @@ impl Retention {
 
     pub(super) fn check(&self) -> Result<(), Invalid> {
         if self.audit_days.is_some_and(|days| !(AUDIT_DAYS_MIN..=AUDIT_DAYS_MAX).contains(&days)) {
-            let expected =
-                format!("{AUDIT_DAYS_MIN} to {AUDIT_DAYS_MAX}, or left out to keep records for ever");
+            let expected = format!(
+                "a number of days from {AUDIT_DAYS_MIN} to {AUDIT_DAYS_MAX}. To keep audit records for \
+                     ever, remove the setting"
+            );
             return Err(Invalid::new("policy.retention.audit_days", expected));
         }
         if self.purge_after_days() > PURGE_AFTER_DAYS_MAX {
             return Err(Invalid::new(
                 "policy.retention.purge_after_days",
-                format!("0 to {PURGE_AFTER_DAYS_MAX}"),
+                format!("a number of days from 0 to {PURGE_AFTER_DAYS_MAX}"),
             ));
         }
         Ok(())

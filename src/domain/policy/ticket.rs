@@ -20,7 +20,13 @@ pub fn join(reason: &str, ticket: &str) -> Result<String, Invalid> {
     }
     check_is_none("ticket", ticket)?;
     if !is_ticket(ticket) {
-        return Err(Invalid::new("ticket", format!("1 to {TICKET_MAX_BYTES} letters, digits or -_./#")));
+        return Err(Invalid::new(
+            "ticket",
+            format!(
+                "1 to {TICKET_MAX_BYTES} characters without spaces: only the letters A to Z, digits and the \
+             symbols - _ . / #, as in INC-20417"
+            ),
+        ));
     }
     Ok(format!("{}{BEGIN}{ticket}]", reason.trim()))
 }
@@ -40,7 +46,6 @@ fn is_ticket(text: &str) -> bool {
 mod tests {
     use super::*;
     use crate::policy::document::Reasons;
-    use crate::state::features::FeatureLevel;
 
     #[test]
     fn a_ticket_is_one_short_word_and_no_key() {
@@ -52,12 +57,11 @@ mod tests {
     }
 
     #[test]
-    fn a_listed_reason_takes_a_ticket_from_level_12_and_a_ticket_is_no_reason() {
-        let (old, new) = (FeatureLevel::BACKUPS, FeatureLevel::VERSION_0_2);
+    fn a_listed_reason_takes_a_ticket_and_a_ticket_is_no_reason() {
         let listed = Reasons { listed: vec!["lost PIN".to_owned()], free_text: false, min_chars: 5 };
-        assert!(listed.admit_at(new, "lost PIN [ticket 7]").is_ok());
-        assert!(listed.admit_at(old, "lost PIN [ticket 7]").is_err());
-        assert!(listed.admit_at(new, "lost PIN [ticket any words]").is_err());
-        assert!(Reasons { free_text: true, ..listed }.admit_at(new, "x [ticket 12345]").is_err());
+        assert!(listed.admit("lost PIN [ticket 7]").is_ok());
+
+        assert!(listed.admit("lost PIN [ticket any words]").is_err());
+        assert!(Reasons { free_text: true, ..listed }.admit("x [ticket 12345]").is_err());
     }
 }

@@ -55,10 +55,19 @@ impl UserRules {
 
     pub(super) fn check(&self) -> Result<(), Invalid> {
         if self.lapse_days() > LAPSE_DAYS_MAX {
-            return Err(Invalid::new("policy.users.lapse_days", format!("0 to {LAPSE_DAYS_MAX}")));
+            return Err(Invalid::new(
+                "policy.users.lapse_days",
+                format!("a number of days from 0 to {LAPSE_DAYS_MAX}"),
+            ));
         }
         if self.never.len() > NEVER_MAX {
-            return Err(Invalid::new("policy.users.never", format!("at most {NEVER_MAX} patterns")));
+            return Err(Invalid::new(
+                "policy.users.never",
+                format!(
+                    "The list is too long. Shorten it to at most {NEVER_MAX} entries, for example by using the \
+                 wildcard *."
+                ),
+            ));
         }
         let Some(index) = self.never.iter().position(|pattern| !names_accounts(pattern)) else {
             return Ok(());
@@ -104,7 +113,6 @@ mod tests {
 
     use super::*;
     use crate::policy::latest::Policy;
-    use crate::state::features::FeatureLevel;
 
     fn never(patterns: &[&str]) -> String {
         json!({"users": {"never": patterns}}).to_string()
@@ -139,10 +147,8 @@ mod tests {
     }
 
     #[test]
-    fn the_list_needs_its_level_and_is_written_only_if_it_is_set() {
-        assert_eq!(Policy::required_level(&never(&[r"CORP\tech"])), Some(FeatureLevel::VERSION_0_3));
+    fn the_list_is_written_only_if_it_is_set() {
         let written = Policy::from_json(r#"{"users": {"lapse_days": 7, "never": []}}"#).unwrap().to_json();
         assert!(written.contains(r#""users":{"lapse_days":7}"#), "{written}");
-        assert_eq!(Policy::required_level(&written), None);
     }
 }

@@ -111,9 +111,10 @@ impl MachineFilter {
     /// [`Invalid`] with the field.
     pub fn check(&self) -> Result<(), Invalid> {
         match &self.domain {
-            Some(domain) if domain.len() > PATTERN_MAX_BYTES => {
-                Err(Invalid::new("domain", format!("at most {PATTERN_MAX_BYTES} bytes")))
-            }
+            Some(domain) if domain.len() > PATTERN_MAX_BYTES => Err(Invalid::new(
+                "domain",
+                format!("The value is too long. Shorten it to at most {PATTERN_MAX_BYTES} bytes."),
+            )),
             _ => Ok(()),
         }
     }
@@ -174,7 +175,8 @@ impl FromStr for MachinePattern {
     fn from_str(text: &str) -> Result<Self, Invalid> {
         if text.is_empty() || text.len() > PATTERN_MAX_BYTES || text.chars().any(char::is_control) {
             let expected = format!(
-                "1 to {PATTERN_MAX_BYTES} bytes, * for any characters and ? for one, such as LAPTOP-*"
+                "a computer name or a pattern such as LAPTOP-*, of 1 to {PATTERN_MAX_BYTES} bytes. * stands \
+                 for any characters, and ? for one"
             );
             return Err(Invalid::new("machine", expected));
         }
@@ -205,9 +207,10 @@ impl RecoveryFilter {
     /// [`Invalid`] with the field.
     pub fn check(&self) -> Result<(), Invalid> {
         match &self.actor {
-            Some(actor) if actor.len() > ACTOR_MAX_BYTES => {
-                Err(Invalid::new("actor", "an identity, role/name, or a name"))
-            }
+            Some(actor) if actor.len() > ACTOR_MAX_BYTES => Err(Invalid::new(
+                "actor",
+                "The name is too long. Give the name of one account, such as jane or helpdesk/jane.",
+            )),
             _ => Ok(()),
         }
     }

@@ -1,5 +1,5 @@
-//! What the cluster records from feature level 13 on, so that a lost change is not applied twice, does not override a
-//! later decision, and stays within a quota.
+//! What the cluster records so that a lost change is not applied twice, does not override a later decision,
+//! and stays within a quota.
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{

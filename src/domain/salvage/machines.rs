@@ -15,13 +15,13 @@ use super::{
 use crate::access::MachineAccess;
 use crate::access::computer::Computer;
 use crate::access::names::{NamedMachine, domain_of, resolve};
-use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
+use crate::access::records::assignments::{AssignedBy, Assignment};
 use crate::access::records::life::RetiredBy;
 use crate::access::records::lost_users::LostUser;
 use crate::access::records::releases::released_at;
 use crate::access::records::renames::{LostRename, UNKNOWN_AGE};
 use crate::access::records::usage::Usage;
-use crate::audit::earlier_releases::Leavers;
+
 use crate::audit::latest::{AddedEvent, Event};
 use crate::audit::{AuditEvent, AuditRecord, lookup};
 use crate::keys::sources::{KeySources, Withdrawal};
@@ -64,8 +64,6 @@ type LastRecords = BTreeMap<MachineId, (Timestamp, ChainHead)>;
 /// caused it, so that the cluster can tell whether the change is lost.
 #[derive(Debug, Clone)]
 pub(super) struct MachineReader {
-    /// The leavers whose names were released at feature level 12. Finding them takes the whole audit trail.
-    pub leavers: Leavers,
     losses: LastRecords,
     retirements: LastRecords,
     reactivations: LastRecords,
@@ -83,9 +81,8 @@ pub(super) struct MachineReader {
 }
 
 impl MachineReader {
-    pub const fn new(leavers: Leavers) -> Self {
+    pub const fn new() -> Self {
         Self {
-            leavers,
             losses: BTreeMap::new(),
             retirements: BTreeMap::new(),
             reactivations: BTreeMap::new(),
@@ -325,17 +322,7 @@ impl MachineReader {
                 endings.extend(of_ended_assignment(access, past, old, origin(at)));
             }
         }
-        // At feature level 12 a leaver could be assigned again, so the assignment may not have ended by the time of the
-        // release. Supply an end, with a cause that does not block the next holder of the name. The cluster then
-        // decides from its own rows who uses the computer.
-        for assignment in &access.assignments {
-            if let Some(&(at, release)) = self.leavers.get(&assignment.user)
-                && assignment.end.is_none_or(|(end, _)| end > at)
-            {
-                let ended = Assignment { end: Some((at, EndCause::NewerImport)), ..assignment.clone() };
-                endings.extend(of_ended_assignment(access, past, &ended, Some(release)));
-            }
-        }
+
         Ok(endings)
     }
 
@@ -392,7 +379,7 @@ impl MachineReader {
         if !access.current().any(|current| current.user == old.user && is_as_good(current)) {
             return Ok(false);
         }
-        let release = released_at(rows, &old.user)?.max(self.leavers.get(&old.user).map(|(at, _)| *at));
+        let release = released_at(rows, &old.user)?;
         Ok(release < Some(old.rights_from))
     }
 }
@@ -443,7 +430,7 @@ fn renamed(
 }
 
 fn with_usage(rows: &dyn Rows, access: MachineAccess) -> Result<Computer, StateError> {
-    let mut computer = Computer::of_level_12(access);
+    let mut computer = Computer::with_default_rules(access);
     computer.usage = Usage::read(rows, &computer.machine.row_key())?.unwrap_or(computer.usage);
     Ok(computer)
 }

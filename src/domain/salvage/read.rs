@@ -26,7 +26,7 @@ use crate::access::records::devices::TrustLevel;
 use crate::access::records::releases::{self, NameDigest};
 use crate::access::records::undos::lost_undo;
 use crate::access::{self, MachineAccess, approvals};
-use crate::audit::earlier_releases::{Leavers, pending_leavers};
+
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
 use crate::audit::latest::AddedEvent;
 use crate::audit::{AuditEvent, AuditRecord, lookup};
@@ -49,7 +49,6 @@ pub struct ChangeReader {
 
 #[derive(Debug, Clone)]
 enum Cursor {
-    Start,
     /// In the audit trail, after the record with this sequence number.
     Trail(u64),
     /// In the computers, after this one.
@@ -63,7 +62,7 @@ enum Cursor {
 
 impl ChangeReader {
     /// A reader that has read nothing yet.
-    pub const START: Self = Self { cursor: Cursor::Start, machines: MachineReader::new(Leavers::new()) };
+    pub const START: Self = Self { cursor: Cursor::Trail(0), machines: MachineReader::new() };
 
     /// The changes of the next page, which may be none. `None` at the end.
     ///
@@ -72,10 +71,6 @@ impl ChangeReader {
     pub fn next(&mut self, rows: &dyn Rows) -> Result<Option<Vec<LostChange>>, StateError> {
         let mut changes = Vec::new();
         match &self.cursor {
-            Cursor::Start => {
-                *self =
-                    Self { cursor: Cursor::Trail(0), machines: MachineReader::new(pending_leavers(rows, 0)?) }
-            }
             Cursor::Trail(after) => {
                 let page = AuditRecord::after(rows, *after, PAGE_ROWS)?;
                 self.cursor = page.last().map_or(Cursor::Machines(None), |last| Cursor::Trail(last.sequence));
@@ -145,7 +140,7 @@ pub fn of_unapplied(
     sign_outs: Vec<SessionGeneration>,
 ) -> Result<Vec<LostChange>, StateError> {
     let (mut changes, mut has_list) = (of_sign_outs(rows, sign_outs)?, false);
-    let mut reader = MachineReader::new(pending_leavers(rows, after)?);
+    let mut reader = MachineReader::new();
     while let page = AuditRecord::after(rows, after, PAGE_ROWS)?
         && let Some(last) = page.last()
     {
@@ -274,14 +269,7 @@ fn of_records(
                 journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
             }
             Some(AuditEvent::PersonReleased { name, names, machines }) => {
-                let is_listed =
-                    |name| reader.leavers.get(name).is_some_and(|(_, head)| head.sequence == record.sequence);
-                changes.extend(of_release(
-                    rows,
-                    &record,
-                    (name, names),
-                    *machines > 0 || names.iter().any(is_listed),
-                )?);
+                changes.extend(of_release(rows, &record, (name, names), *machines > 0)?);
                 continue;
             }
             Some(event) => of_event(rows, &profiles, event, record.at)?,

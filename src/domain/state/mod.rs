@@ -9,7 +9,7 @@
 //! | [`rows`] | the macro that declares a row, and helpers for row keys |
 //! | [`encoding`] | how a value becomes bytes |
 //! | `typed` | reading and writing rows of a type |
-//! | [`features`] | the feature level: which commands every member can apply |
+//! | [`features`] | the feature level: which row formats every member can read |
 //! | `cache` | decoded rows, for the length of one log entry or request |
 //! | `decision` | when the cluster last decided about a subject |
 //! | `growth` | how a stored type gains fields and variants |

@@ -56,7 +56,11 @@ pub trait RowsExt {
                 break;
             }
             if hidden > HIDDEN_ROWS_MAX {
-                return Err(StateError("this list is too long for a role that is limited to groups".into()));
+                return Err(StateError(
+                    "this list is too long for a role that is limited to groups. Narrow the search, or ask \
+                     a help desk that serves all computers"
+                        .into(),
+                ));
             }
         }
         shown.truncate(limit);

@@ -16,7 +16,6 @@ use crate::command::filing::{Correction, Filing};
 use crate::command::{Action, AdmitNode, BackupAction, Command, RemoveNode, Reply};
 use crate::latest::Event;
 use crate::state::RowsExt as _;
-use crate::state::features::FeatureLevel;
 use crate::testing::{TestReplica, command, day, escrow, identity, keyring, node, reveal};
 
 fn id(number: u128) -> RequestId {
@@ -56,7 +55,7 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        Self { replica: TestReplica::new(FeatureLevel::SUPPORTED), now: day(1) }
+        Self { replica: TestReplica::new(), now: day(1) }
     }
 
     fn act(&mut self, by: Identity, action: Action) -> Result<(), Refusal> {
@@ -127,7 +126,7 @@ fn a_token_makes_one_profile_and_one_record_however_often_it_is_sent() {
         cluster.invite(officer("ann"), 1, invitee.clone()).unwrap();
         cluster.redeem(1, 7).unwrap();
     }
-    assert_refused(cluster.redeem(1, 8), "used up");
+    assert_refused(cluster.redeem(1, 8), "has already been used");
     assert_eq!(cluster.profiles(), [("hanna".to_owned(), vec![Role::Helpdesk, Role::Auditor])]);
     let used =
         AuditEvent::InvitationUsed { invitation: id(1), invitee, invited_by: officer("ann"), node: None };
@@ -140,7 +139,7 @@ fn a_token_makes_one_profile_and_one_record_however_often_it_is_sent() {
     assert_refused(cluster.redeem(2, 7), "belongs to hanna");
     cluster.invite(officer("ann"), 3, person("hanna", &[Role::Auditor])).unwrap();
     cluster.redeem(3, 7).unwrap();
-    assert_refused(cluster.redeem(1, 7), "used up");
+    assert_refused(cluster.redeem(1, 7), "has already been used");
     assert_eq!(cluster.profiles(), [("hanna".to_owned(), vec![Role::Auditor])]);
 }
 
@@ -158,7 +157,7 @@ fn officers_invite_people_operators_invite_nodes_and_a_member_does_both() {
         );
     }
     let mut cluster = Cluster::new();
-    assert_refused(cluster.invite(identity(Role::Node, "2"), 1, voters(1)), "only a member");
+    assert_refused(cluster.invite(identity(Role::Node, "2"), 1, voters(1)), "only a node of the cluster");
     for roles in [&[][..], &[Role::Node], &[Role::Agent], &[Role::Auditor, Role::Auditor]] {
         assert_refused(cluster.invite(officer("ann"), 1, person("2", roles)), "role");
     }
@@ -168,8 +167,6 @@ fn officers_invite_people_operators_invite_nodes_and_a_member_does_both() {
         cluster.invite(operator(), 1, Invitee::Nodes { count: 1, seat: Seat::Replaces(9) }),
         "not a member",
     );
-    cluster.replica = TestReplica::new(FeatureLevel::BACKUPS);
-    assert_refused(cluster.invite(operator(), 1, voters(1)), "feature level");
 }
 
 #[test]
@@ -198,7 +195,7 @@ fn each_node_gets_an_id_that_was_never_given_out() {
     for key in [7, 7, 8, 7] {
         cluster.redeem(1, key).unwrap();
     }
-    assert_refused(cluster.redeem(1, 9), "used up");
+    assert_refused(cluster.redeem(1, 9), "has already been used");
     assert_eq!(cluster.node_keys(), [(5, 7), (6, 8)]);
 
     // Node 6 is no member yet, so it loses its key. Its host has that id in its settings, so nobody else gets it.
@@ -223,10 +220,10 @@ fn a_removed_node_can_use_no_token_that_it_has_seen_or_made() {
     assert_refused(cluster.redeem(1, 8), "removal of a node");
     assert_refused(cluster.redeem(2, 8), "removal of a node");
     assert_refused(cluster.redeem(3, 7), "was removed");
-    assert_refused(cluster.invite(leaver.clone(), 4, voters(1)), "only a member");
+    assert_refused(cluster.invite(leaver.clone(), 4, voters(1)), "only a node of the cluster");
     assert_refused(
         cluster.send(leaver, InvitationAction::RegisterNode { public_key: [9; 32] }),
-        "only a member",
+        "only a node of the cluster",
     );
     cluster.redeem(3, 8).unwrap();
 }
@@ -250,7 +247,7 @@ fn an_unused_seat_ends_with_its_time_and_with_the_node_that_could_have_taken_it(
     cluster.send(operator(), InvitationAction::RevokeNode { id: 2 }).unwrap();
     cluster.now = day(9);
     assert_eq!(cluster.node_keys(), []);
-    assert_refused(cluster.redeem(3, 13), "used up");
+    assert_refused(cluster.redeem(3, 13), "has already been used");
     cluster.invite(operator(), 4, voters(1)).unwrap();
     cluster.redeem(4, 13).unwrap();
     assert_eq!(cluster.node_keys(), [(5, 13)], "a new token renews the seat");
@@ -321,7 +318,7 @@ fn a_revoked_profile_gets_no_key_from_a_node_that_has_not_heard_of_it() {
     for request in [900, 901] {
         assert!(matches!(ask(&mut cluster, request), Reply::Refused(Refusal::Denied(_))));
     }
-    assert_refused(cluster.redeem(1, 7), "used up");
+    assert_refused(cluster.redeem(1, 7), "has already been used");
 }
 
 #[test]
@@ -414,7 +411,10 @@ fn only_members_note_the_ca_that_a_holder_knows_and_the_newest_one_stays() {
     for version in [2, 3, 1] {
         cluster.send(identity(Role::Node, "1"), InvitationAction::NoteAuthority(known(version))).unwrap();
     }
-    assert_refused(cluster.send(operator(), InvitationAction::NoteAuthority(known(4))), "only a member");
+    assert_refused(
+        cluster.send(operator(), InvitationAction::NoteAuthority(known(4))),
+        "only a node of the cluster",
+    );
     assert_eq!(cluster.replica.state.all::<KnownAuthority>().unwrap(), [known(3)]);
 }
 
@@ -422,7 +422,7 @@ fn only_members_note_the_ca_that_a_holder_knows_and_the_newest_one_stays() {
 fn only_a_member_gives_the_cluster_a_ca_and_only_in_the_next_keyring() {
     let (mut cluster, member) = (Cluster::new(), || identity(Role::Node, "1"));
     let adopt = |generation| InvitationAction::AdoptAuthority(keyring(generation));
-    assert_refused(cluster.send(operator(), adopt(2)), "only a member");
+    assert_refused(cluster.send(operator(), adopt(2)), "only a node of the cluster");
     cluster.send(member(), adopt(3)).unwrap_err();
     cluster.send(member(), adopt(2)).unwrap();
     assert_eq!(cluster.replica.state.all::<KeyringRecord>().unwrap(), [keyring(2)]);

@@ -9,7 +9,6 @@ use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::cluster::lineage::{Lineage, may_represent_related_cluster};
 use crate::command::{Action, AdmitNode, BackupAction, RecoverCluster, RemoveNode, Reply};
 use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
 use crate::testing::{TestReplica, keyring, node};
 
 /// Applies the action that `make` builds around the next keyring, at a time of its own.
@@ -36,20 +35,16 @@ fn ancestors(replica: &TestReplica) -> Vec<u128> {
 
 #[test]
 fn the_last_predecessors_are_remembered_and_a_copy_has_none() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     (2..=20).for_each(|id| restore(&mut replica, id, BackupAction::Restore));
     assert_eq!(ancestors(&replica), Vec::from_iter(20 - PREDECESSORS_MAX as u128..20));
     restore(&mut replica, 21, BackupAction::RestoreCopy);
     assert_eq!(ancestors(&replica), [0; 0]);
-
-    let mut released = TestReplica::new(FeatureLevel::BACKUPS);
-    restore(&mut released, 2, BackupAction::Restore);
-    assert_eq!(ancestors(&released), [0; 0], "an older member could not read the row");
 }
 
 #[test]
 fn a_node_that_was_left_behind_is_heard_and_a_removed_one_is_not() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     let admit =
         |id: NodeId| move |keyring| Action::AdmitNode(AdmitNode { node: node(id, id.into()), keyring });
     let remove = |node| move |keyring| Action::RemoveNode(RemoveNode { node, keyring });

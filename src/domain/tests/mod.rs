@@ -2,12 +2,10 @@
 
 mod golden;
 mod invitations;
-mod levels;
 mod lineage;
+mod messages;
 mod moves;
 mod notify;
-pub mod pinned;
 mod recipients;
 mod retention;
 mod revocation;
-mod wording;

@@ -1,14 +1,12 @@
 //! A member announces new addresses.
 
 use strongroom_values::ids::{LogPosition, NodeId, Role};
-use strongroom_values::refusal::Refusal;
 
 use crate::audit::AuditRecord;
 use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::command::{Action, AdmitNode, Command, RemoveNode, Reply};
 use crate::latest::{AddedAction, NodePlace};
 use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
 use crate::testing::{TestReplica, command, keyring, node, reveal};
 
@@ -23,7 +21,7 @@ impl TestReplica {
 
 #[test]
 fn a_move_changes_only_the_place_and_is_audited_once() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_3);
+    let mut replica = TestReplica::new();
     let before = lookup::node(&replica.state, 1).unwrap().unwrap();
     let audited = lookup::heads(&replica.state).unwrap().audit.sequence;
     // The same place under another request, and then a late retry of the first request.
@@ -45,10 +43,9 @@ fn a_move_changes_only_the_place_and_is_audited_once() {
 }
 
 #[test]
-fn only_a_node_moves_a_member_and_only_from_level_13_on() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
-    assert!(matches!(replica.move_node(1, Role::Node, 1, "new:1"), Reply::Refused(Refusal::Conflict(_))));
-    replica.apply(Role::Node, Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3));
+fn only_a_node_moves_a_member() {
+    let mut replica = TestReplica::new();
+
     replica.apply(Role::Operator, Action::AdmitNode(AdmitNode { node: node(2, 0x52), keyring: keyring(2) }));
     let keyring = KeyringRecord { current_key_version: 9, ..keyring(3) };
     assert_eq!(

@@ -9,7 +9,6 @@ use crate::audit::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord,
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::{Action, NoteSignIn, Reply};
 use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
 use crate::testing::{TestReplica, command, day};
 
@@ -38,7 +37,7 @@ impl TestReplica {
 
 #[test]
 fn a_receiver_begins_at_the_newest_record_and_only_moves_forward_without_a_record() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     let began = replica.newest_record();
     replica.apply(Role::Node, register("siem"));
     for _ in 0..3 {
@@ -58,7 +57,7 @@ fn a_receiver_begins_at_the_newest_record_and_only_moves_forward_without_a_recor
 
 #[test]
 fn only_nodes_move_a_receiver_and_forgetting_one_is_audited_once() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     let forget = || Action::Notify(NotifyAction::Forget("siem".to_owned()));
     replica.apply(Role::Node, register("siem"));
     for (role, action) in
@@ -76,20 +75,16 @@ fn only_nodes_move_a_receiver_and_forgetting_one_is_audited_once() {
 }
 
 #[test]
-fn receivers_are_bounded_and_need_the_feature_level() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+fn receivers_are_bounded() {
+    let mut replica = TestReplica::new();
     let kept =
         (0..=RECEIVERS_MAX).filter(|n| replica.apply(Role::Node, register(&format!("r{n}"))) == Reply::Noted);
     assert_eq!(kept.count(), RECEIVERS_MAX);
-    let mut older = TestReplica::new(FeatureLevel::BACKUPS);
-    for (role, action) in [(Role::Node, register("siem")), (Role::Auditor, sign_in())] {
-        assert!(matches!(older.apply(role, action), Reply::Refused(_)));
-    }
 }
 
 #[test]
 fn sign_ins_cannot_flood_the_trail_and_a_retry_leaves_one_record() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     let (before, first) = (replica.newest_record(), command(900, Role::Auditor, sign_in()));
     replica.again(&first);
     replica.again(&first);
@@ -114,7 +109,7 @@ fn events_are_known_by_their_names_in_an_export() {
 
 #[test]
 fn the_record_of_a_sign_in_names_its_way() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     for way in [SignInWay::Certificate, SignInWay::Link, SignInWay::Provider] {
         let (roles, at, before) = (vec![Role::Auditor], Timestamp(1), replica.newest_record());
         replica.apply(Role::Auditor, Action::NoteSignIn(NoteSignIn { way, roles: roles.clone(), at }));

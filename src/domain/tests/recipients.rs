@@ -10,7 +10,6 @@ use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::cluster::recipients::{OFFLINE_RECIPIENTS_MAX, OfflineRecipients, RecipientChange};
 use crate::command::{Action, BackupAction, Command, Reply};
 use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
 use crate::testing::{TestReplica, command, identity, keyring, node};
 
 fn add(recipient: &str, keyring: Option<KeyringRecord>) -> Action {
@@ -46,7 +45,7 @@ impl TestReplica {
 
 #[test]
 fn a_recipient_needs_two_people_within_a_week_and_a_keyring_that_follows() {
-    let mut replica = TestReplica::new(FeatureLevel::SUPPORTED);
+    let mut replica = TestReplica::new();
     // The same person in another spelling, and another one too late.
     for (name, day) in [("ann", 1), ("ANN", 2), ("bob", 8)] {
         assert_eq!(replica.by_officer(name, day, add("age1new", Some(keyring(2)))), Reply::RecipientsChanged);
@@ -63,7 +62,7 @@ fn a_recipient_needs_two_people_within_a_week_and_a_keyring_that_follows() {
 
 #[test]
 fn a_removal_rotates_once_however_often_it_is_sent_and_leaves_one_recipient() {
-    let mut replica = TestReplica::new(FeatureLevel::SUPPORTED);
+    let mut replica = TestReplica::new();
     replica.by_officer("ann", 1, add("age1new", None));
     replica.by_officer("bob", 1, add("age1new", Some(keyring(2))));
     assert!(is_conflict(&replica.by_officer(
@@ -92,7 +91,7 @@ fn a_request_ends_when_it_is_withdrawn_and_with_a_restore() {
         (Role::Officer, remove(&["age1new"], None)),
         (Role::Node, Action::Backup(BackupAction::Restore(restore.into()))),
     ] {
-        let mut replica = TestReplica::new(FeatureLevel::SUPPORTED);
+        let mut replica = TestReplica::new();
         replica.by_officer("ann", 1, add("age1new", None));
         assert!(matches!(replica.apply(role, end), Reply::RecipientsChanged | Reply::BackupRecorded));
         assert_eq!(
@@ -105,9 +104,8 @@ fn a_request_ends_when_it_is_withdrawn_and_with_a_restore() {
 }
 
 #[test]
-fn other_roles_lower_levels_recipients_of_nodes_and_too_many_are_refused() {
-    assert!(is_conflict(&TestReplica::new(FeatureLevel::BACKUPS).by_officer("ann", 1, add("age1new", None))));
-    let mut replica = TestReplica::new(FeatureLevel::SUPPORTED);
+fn other_roles_recipients_of_nodes_and_too_many_are_refused() {
+    let mut replica = TestReplica::new();
     assert!(matches!(
         replica.apply(Role::Operator, add("age1new", None)),
         Reply::Refused(Refusal::Denied(_))

@@ -14,7 +14,6 @@ use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::{Action, BackupAction, Command, Reply};
 use crate::reports::lookup;
 use crate::state::StateExt as _;
-use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
 use crate::state::rows::number_key;
 use crate::testing::{TestReplica, command, day, keyring, node, reveal};
@@ -42,7 +41,8 @@ impl TestReplica {
 
 /// Records 1 to 3 are of day 0, 4 to 8 of day 10, and 9 and 10 of day 50.
 fn replica() -> TestReplica {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
+    replica.record_on(0, 1);
     replica.keep_audit_for(30, 0);
     replica.record_on(10, 5);
     replica.record_on(50, 2);
@@ -57,9 +57,9 @@ fn check(start: ChainHead, records: &[AuditRecord]) -> Result<u64, Fault> {
 
 #[test]
 fn by_default_nothing_expires() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     replica.record_on(0, 3);
-    assert_eq!((replica.expire_on(40_000), replica.stored().len()), (0, 5));
+    assert_eq!((replica.expire_on(40_000), replica.stored().len()), (0, 4));
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn records_expire_at_most_once_a_day() {
 
 #[test]
 fn a_shorter_period_can_be_taken_back_for_a_week() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     replica.keep_audit_for(3_650, 0);
     replica.keep_audit_for(36, 100);
     assert_eq!(replica.expire_on(100 + GRACE_DAYS - 1), 0);
@@ -130,7 +130,7 @@ fn a_shorter_period_can_be_taken_back_for_a_week() {
     // Other changes of the policy do not put it off.
     let other = r#"{"retention": {"audit_days": 30, "purge_after_days": 1}}"#;
     replica.set_policy_on(116 + GRACE_DAYS, other.to_owned());
-    assert_eq!(replica.expire_on(116 + GRACE_DAYS), 3);
+    assert_eq!(replica.expire_on(116 + GRACE_DAYS), 2);
 }
 
 #[test]
@@ -164,13 +164,9 @@ fn only_a_node_deletes_records() {
 }
 
 #[test]
-fn retention_waits_for_members_of_older_releases() {
-    let mut replica = TestReplica::new(FeatureLevel::BACKUPS);
-    for setting in ["audit_days", "purge_after_days"] {
-        let reply = replica.set_policy_on(0, format!(r#"{{"retention": {{"{setting}": 30}}}}"#));
-        assert!(matches!(reply, Reply::Refused(Refusal::Conflict(_))), "{setting}");
-    }
-    assert!(matches!(replica.apply(Role::Node, Action::ExpireAudit), Reply::Refused(_)));
+fn an_empty_retention_is_not_stored() {
+    let mut replica = TestReplica::new();
+
     replica.set_policy_on(0, r#"{"retention": {}}"#.to_owned());
     assert!(!lookup::policy_record(&replica.state).unwrap().unwrap().policy.contains("retention"));
 }

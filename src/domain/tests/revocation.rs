@@ -6,7 +6,6 @@ use strongroom_values::ids::{Role, Timestamp};
 use crate::access::credentials::revocation::*;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::{Action, Reply};
-use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
 use crate::testing::TestReplica;
 
@@ -40,7 +39,7 @@ impl TestReplica {
 
 #[test]
 fn a_list_is_replaced_only_by_a_newer_one_that_is_complete() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     assert_eq!(replica.send(2, &[1, 0, 0, 2, 1, 2, 2, 0], 1), 3, "each part once, and in order");
     assert_eq!(replica.send(1, &[0, 1, 2], 1), 0);
     replica.send(3, &[0, 1], 1);
@@ -58,7 +57,7 @@ fn a_list_is_replaced_only_by_a_newer_one_that_is_complete() {
 
 #[test]
 fn a_list_whose_node_is_gone_does_not_keep_an_older_one_out() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     replica.send(3, &[0], 1);
     assert_eq!(replica.send(2, &[0, 1, 2], LIST_STALL_MS), 0);
     replica.send(2, &[0, 1, 2], LIST_STALL_MS + 1);
@@ -67,7 +66,7 @@ fn a_list_whose_node_is_gone_does_not_keep_an_older_one_out() {
 
 #[test]
 fn only_nodes_store_lists_and_only_within_the_bounds() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     let (heading, der) = list(1);
     let part = ListPart::split(&heading, &der).next().unwrap();
     let mut is_refused = |role, heading, part| {

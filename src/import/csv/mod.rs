@@ -199,7 +199,12 @@ fn stated_separator(line: &[u8]) -> Option<u8> {
 /// The names in a header.
 pub(super) fn names(values: &RowValues) -> Result<Vec<&str>, Invalid> {
     let names = (0..values.ends.len()).map(|place| std::str::from_utf8(values.at(place)));
-    names.collect::<Result<_, _>>().map_err(|_| Invalid::new("header", "UTF-8 text"))
+    names.collect::<Result<_, _>>().map_err(|_| {
+        Invalid::new(
+            "header",
+            "The value is not UTF-8 text. Save or export it with the encoding UTF-8, and try again.",
+        )
+    })
 }
 
 /// Whether a line is a title above the table.

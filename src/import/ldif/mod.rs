@@ -345,7 +345,12 @@ impl DirectoryObject {
     /// The text of an attribute; empty if there is none.
     fn text(&self, field: &str, remarks: &mut Remarks) -> &str {
         let Some(value) = self.values.get(field) else { return "" };
-        let text = value.expose_text().ok_or_else(|| Invalid::new(field, "UTF-8 text"));
+        let text = value.expose_text().ok_or_else(|| {
+            Invalid::new(
+                field,
+                "The value is not UTF-8 text. Save or export it with the encoding UTF-8, and try again.",
+            )
+        });
         remarks.optional(text).unwrap_or_default().trim()
     }
 

@@ -154,6 +154,7 @@ impl ListedComputer {
         let why = match MachineId::called(name) {
             Ok(name) => return Ok(Self { place, name, serial: None, target: String::new() }),
             Err(_) if name.is_empty() => "the computer name is missing".to_owned(),
+            Err(Invalid { expected, .. }) if expected.ends_with('.') => expected,
             Err(Invalid { expected, .. }) => {
                 format!("the computer name is not valid (expected {expected})")
             }

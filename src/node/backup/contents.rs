@@ -1,4 +1,5 @@
-//! The state in a backup: checked, and read straight from the file.
+//! The state in a backup: checked, and read straight from the file. That of an earlier release is read from a
+//! converted copy.
 
 use strongroom_domain::audit;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
@@ -8,11 +9,14 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_store::snapshot::SnapshotRows;
+use strongroom_store::snapshot::{SnapshotFile, SnapshotRows};
 use strongroom_trail::ChainHead;
+use strongroom_upgrade::are_old;
 use strongroom_values::ids::KeyId;
+use tempfile::TempDir;
 
 use super::{Backup, BackupError};
+use crate::disk::remains::Remains;
 use crate::seal::Keyring;
 
 /// Keys that are read at once.
@@ -24,7 +28,7 @@ const NAMED_MAX: usize = 5;
 pub struct BackupContents {
     /// The backup.
     pub backup: Backup,
-    /// Its state.
+    /// Its state, in today's format.
     pub rows: SnapshotRows,
     /// The cluster in that state.
     pub cluster: ClusterRecord,
@@ -34,6 +38,8 @@ pub struct BackupContents {
     pub recipients: Vec<String>,
     /// The end of the audit trail.
     pub audit: ChainHead,
+    /// The copy that `rows` are read from, if an earlier release has made the backup.
+    converted: Option<(SnapshotFile, TempDir)>,
 }
 
 impl BackupContents {
@@ -42,9 +48,14 @@ impl BackupContents {
     /// # Errors
     /// [`BackupError::Damaged`], [`BackupError::Newer`]; others if the file cannot be read.
     pub fn verify(backup: Backup) -> Result<Self, BackupError> {
-        let rows = SnapshotRows::open(backup.snapshot.clone()).map_err(BackupError::of_snapshot)?;
+        let mut rows = SnapshotRows::open(backup.snapshot.clone()).map_err(BackupError::of_snapshot)?;
         if lookup::feature_level(&rows)? > FeatureLevel::SUPPORTED {
             return Err(BackupError::Newer);
+        }
+        // Only now, because the manifest vouches for the bytes that the earlier release has written.
+        let converted = are_old(&rows)?.then(|| convert(&backup.snapshot)).transpose()?;
+        if let Some((copy, _)) = &converted {
+            rows = SnapshotRows::open(copy.clone())?;
         }
         let cluster: ClusterRecord = rows.required(ONLY_ROW)?;
         if (cluster.id, &cluster.name) != (backup.manifest.cluster, &backup.manifest.node.cluster) {
@@ -59,7 +70,13 @@ impl BackupContents {
             cluster,
             rows,
             backup,
+            converted,
         })
+    }
+
+    /// The file of [`BackupContents::rows`].
+    pub(super) fn snapshot(&self) -> &SnapshotFile {
+        self.converted.as_ref().map_or(&self.backup.snapshot, |(copy, _)| copy)
     }
 
     /// Follows the chain of the audit trail to its end. Blocks.
@@ -105,4 +122,15 @@ impl BackupContents {
             page.iter().for_each(&mut visit);
         }
     }
+}
+
+/// Writes the state of an earlier release in today's format to a temporary folder. Its secrets stay sealed.
+fn convert(old: &SnapshotFile) -> Result<(SnapshotFile, TempDir), BackupError> {
+    let remains = Remains::of_snapshots(std::slice::from_ref(old), Vec::new())?;
+    if let Some(why) = remains.unread.first() {
+        return Err(BackupError::Damaged(why.clone()));
+    }
+    let folder = super::temporary_folder()?;
+    let copy = remains.snapshot(folder.path())?;
+    Ok((copy.ok_or_else(|| BackupError::Damaged("it contains no data".to_owned()))?, folder))
 }

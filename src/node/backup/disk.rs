@@ -29,8 +29,7 @@ impl DiskState {
     /// Reads a data directory, which may be damaged or read-only, and changes nothing in it. Blocks.
     pub fn read(data_dir: &Path) -> Result<Self, BackupError> {
         let remains = Remains::read(data_dir)?;
-        let scratch = tempfile::Builder::new().prefix("strongroom-").tempdir();
-        let scratch = scratch.map_err(BackupError::io(&std::env::temp_dir()))?;
+        let scratch = super::temporary_folder()?;
         let snapshot = remains.snapshot(scratch.path())?.ok_or_else(|| StoreError::Directory {
             path: data_dir.to_owned(),
             reason: "it has no intact copy of the database. Restore from another disk or a backup, and keep \

@@ -8,7 +8,7 @@ pub(super) const FOLDER_ENTRIES_MAX: usize = 100_000;
 
 /// Whether `path` is the data directory of a node, even a damaged one.
 pub fn is_disk(path: &Path) -> bool {
-    ["log", "base", "snapshots"].iter().any(|name| path.join(name).is_dir())
+    ["log", "base", "snapshots", "upgrade/log"].iter().any(|name| path.join(name).is_dir())
 }
 
 /// The files in a folder by name, without unfinished backups and the records of `key show`. Opening a pipe would block.

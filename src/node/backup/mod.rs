@@ -96,6 +96,10 @@ pub enum BackupError {
     Tls(#[from] TlsError),
 }
 
+fn temporary_folder() -> Result<tempfile::TempDir, BackupError> {
+    tempfile::Builder::new().prefix("strongroom-").tempdir().map_err(BackupError::io(&std::env::temp_dir()))
+}
+
 impl BackupError {
     /// Makes an error out of one of the file system, for `map_err`.
     fn io(path: &Path) -> impl Fn(io::Error) -> Self + Copy {

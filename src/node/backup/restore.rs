@@ -4,7 +4,6 @@ use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::cluster::backup::RestoreCluster;
 use strongroom_domain::command::{Action, BackupAction, Command};
 use strongroom_domain::latest::Source;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::snapshot::SnapshotFile;
@@ -40,25 +39,24 @@ pub async fn restore(
     directory: &DataDir,
     first: FirstMember,
 ) -> Result<ClusterId, BackupError> {
-    restore_as(contents, keyring, directory, first, None).await
+    restore_as(contents, keyring, directory, first, true).await
 }
 
-/// As [`restore`]. With a feature level in `successor`, the new cluster begins at that level and replaces the one that
-/// made the backup.
+/// As [`restore`]. Unless it `is_copy`, the new cluster replaces the one that made the backup.
 pub(crate) async fn restore_as(
     contents: &BackupContents,
     keyring: &Keyring,
     directory: &DataDir,
     first: FirstMember,
-    successor: Option<FeatureLevel>,
+    is_copy: bool,
 ) -> Result<ClusterId, BackupError> {
     contents.check_space(directory.path())?;
     let cluster = ClusterId(Uuid::new_v4());
-    let commands = first_commands(contents, keyring, &first, cluster, successor)?;
+    let command = first_command(contents, keyring, &first, cluster, is_copy)?;
     directory.claim(&Owner { cluster: contents.cluster.name.clone(), node: first.id })?;
     let storage = crate::disk::open(directory, StorageOptions::default()).await?;
-    install(&contents.backup.snapshot, &storage).await?;
-    crate::raft::recovery::begin_history(&storage, first.id, first.member, &commands).await?;
+    install(contents.snapshot(), &storage).await?;
+    crate::raft::recovery::begin_history(&storage, first.id, first.member, &[command]).await?;
     storage.close().await?;
     Ok(cluster)
 }
@@ -70,7 +68,7 @@ impl BackupContents {
     /// # Errors
     /// [`StoreError::DiskFull`], [`StoreError::Io`].
     pub fn check_space(&self, path: &std::path::Path) -> Result<(), StoreError> {
-        super::folder::check_space(path, 4 * self.backup.snapshot.bytes())
+        super::folder::check_space(path, 4 * self.snapshot().bytes())
     }
 }
 
@@ -86,32 +84,30 @@ async fn install(snapshot: &SnapshotFile, storage: &Storage) -> Result<(), Backu
     Ok(())
 }
 
-fn first_commands(
+fn first_command(
     contents: &BackupContents,
     keyring: &Keyring,
     first: &FirstMember,
     cluster: ClusterId,
-    successor: Option<FeatureLevel>,
-) -> Result<[Command; 2], BackupError> {
+    is_copy: bool,
+) -> Result<Command, BackupError> {
     let (id, at, recipient) = (first.id, now(), first.recipient.clone());
     let Member { peer_address, api_address, zone, storage } = first.member.clone();
     let recipients = [vec![recipient.clone()], contents.recipients.clone()].concat();
-    let level = successor.unwrap_or(FeatureLevel::BACKUPS);
-    let keyring = restored_keyring(keyring, &contents.rows, level)?;
+    // A copy inherits neither the clients of the original nor the addresses of its members.
+    let keyring = if is_copy { keyring.rotated()? } else { restored_keyring(keyring, &contents.rows)? };
     let restore = RestoreCluster {
         cluster,
         backup: super::point_of(&contents.backup.manifest),
         node: NodeRecord { id, peer_address, api_address, zone, storage, recipient, admitted_at: at },
         keyring: next_keyring(&keyring, &contents.keyring, &recipients)?.0,
     };
-    let begin = if successor.is_some() { BackupAction::Restore } else { BackupAction::RestoreCopy };
-    // A backup from the middle of an upgrade is of a lower level.
-    let actions = [Action::RaiseFeatureLevel(level), Action::Backup(begin(restore.into()))];
-    Ok(actions.map(|action| Command {
+    let begin = if is_copy { BackupAction::RestoreCopy } else { BackupAction::Restore };
+    Ok(Command {
         request: RequestId(Uuid::new_v4()),
         at,
         by: Identity { cluster: contents.cluster.name.clone(), role: Role::Node, name: id.to_string() },
         source: Source::new(id, ""),
-        action: action.into(),
-    }))
+        action: Action::Backup(begin(restore.into())).into(),
+    })
 }

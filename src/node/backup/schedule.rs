@@ -16,7 +16,6 @@ use strongroom_domain::cluster::backup::BackupRecord;
 use strongroom_domain::command::{Action, BackupAction};
 use strongroom_domain::salvage::LastEnding;
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};
 use strongroom_protocol::signed::Manifest;
@@ -77,7 +76,7 @@ impl BackupKeeper {
         let (mut pause, mut extra) = (usual, None);
         while self.node.removal().reason().is_none() {
             // The backup of a drill would compete with those of the original, and that of an old node would look fresh.
-            if self.node.succession().pause().is_some() {
+            if self.node.succession().pause().is_some() || self.node.waiting().holds() {
                 sleep(TICK).await;
                 continue;
             }
@@ -206,12 +205,8 @@ impl BackupKeeper {
 
     /// The record of this node's backups, if the cluster can change it now.
     async fn own_record(&self) -> Result<Option<BackupRecord>, NodeError> {
-        let read = self.node.read_briefly(|node| {
-            let record = node.view()?.row(&number_key(node.options().id))?.unwrap_or_default();
-            // A leader of an older release could not decode the command.
-            Ok((node.feature_level()? >= FeatureLevel::BACKUPS).then_some(record))
-        });
-        Ok(read.await?.filter(|_| self.has_leader()))
+        let read = self.node.read_briefly(|node| Ok(node.view()?.row(&number_key(node.options().id))?));
+        Ok(Some(read.await?.unwrap_or_default()).filter(|_| self.has_leader()))
     }
 
     /// A node that is being added has no use for the state before the keyring is sealed to it.

@@ -21,10 +21,11 @@ use strongroom_store::log::Log;
 use strongroom_store::state_store::StateStore;
 use strongroom_store::transaction::Transaction;
 use strongroom_store::{StoreError, format};
+use strongroom_upgrade::{Replay, converted};
 use strongroom_values::ids::LogPosition;
 use strongroom_values::sealed::sealed_bytes;
 
-use super::entries::{collect, include};
+use super::entries::collect;
 
 /// Most files of keys, and most of changes. Beyond it the oldest are removed.
 pub const FILES_MAX: usize = 512;
@@ -189,13 +190,13 @@ fn changes_from(
 ) -> Result<Option<(LogPosition, Vec<LostChange>)>, StateError> {
     let view = state_store.view()?;
     let next = view.position().map_or(0, |applied| applied.index + 1);
-    let (mut trial, mut first) = (Transaction::over(view), None);
+    let (mut replay, mut trial, mut first) = (Replay::behind(&view), converted(&view)?, None);
     for entry in log.entries(next, u64::MAX, READ_BYTES) {
         let (position, record) = entry.map_err(StoreError::Log)?;
         if position.index >= from && first.is_none() {
             first = Some((position, lookup::heads(&trial)?));
         }
-        include(&mut trial, position, &record)?;
+        replay.include(&mut trial, position, &record)?;
     }
     let Some((position, heads)) = first else { return Ok(None) };
     let before = (heads.audit.sequence, heads.last_stamp);

@@ -3,27 +3,10 @@
 use bytes::Bytes;
 use strongroom_domain::apply::unapplied::{EntryRows, Unapplied};
 use strongroom_domain::state::{Row, Table};
-use strongroom_store::StoreError;
 use strongroom_store::format::{self, Payload};
 use strongroom_store::remains::search_entry;
-use strongroom_store::transaction::Transaction;
 use strongroom_upgrade::OldEntry;
 use strongroom_values::ids::LogPosition;
-
-/// Makes the changes of an entry in `state`.
-pub(super) fn include(
-    state: &mut Transaction,
-    position: LogPosition,
-    record: &Bytes,
-) -> Result<(), StoreError> {
-    if let Some(old) = OldEntry::of(position, record) {
-        return old.execute(state);
-    }
-    if let Payload::Decision(decision) = Payload::of_entry(position, record)? {
-        state.include(&decision);
-    }
-    Ok(())
-}
 
 /// Adds the keys and the keyring of an entry to `found`.
 pub(super) fn collect(found: &mut Unapplied, position: LogPosition, record: &Bytes) {

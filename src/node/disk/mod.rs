@@ -24,43 +24,24 @@ use std::sync::Arc;
 use strongroom_replication::storage::{Keeper, Storage, StorageOptions};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
-use strongroom_store::replaced::set_database_aside;
-use strongroom_upgrade::{apply_committed, convert_log, has_old_entries, take_over};
 
 use self::cut_off::CutOff;
 
-/// Opens the log and the state in `data`, and converts the log of an earlier release.
+/// Converts the data of an earlier release, and has `data` use the result. Any other data stays as it is.
 ///
 /// # Errors
-/// As [`Storage::open`] and [`convert_log`].
-pub async fn open(data: &DataDir, options: StorageOptions) -> Result<Storage, StoreError> {
-    let mut storage = Storage::open(data, options.clone(), keeper(data)).await?;
-    take_over(data)?;
-    if !has_old_entries(&storage.log)? {
-        return Ok(storage);
-    }
-    // The conversion puts the state in the place of the log, so a state that is in doubt is rebuilt first.
-    if storage.quarantine.current().is_some() && storage.can_rebuild()? {
-        storage.close().await?;
-        drop(storage);
-        set_database_aside(data)?;
-        storage = Storage::open(data, options.clone(), keeper(data)).await?;
-    }
-    let converted = convert_log(data, &storage.log, &storage.state_store).await;
-    converted.and(storage.state_store.close().await)?;
-    drop(storage);
-    Storage::open(data, options, keeper(data)).await
+/// As [`strongroom_upgrade::convert`].
+pub async fn convert(data: &mut DataDir, options: &StorageOptions) -> Result<(), StoreError> {
+    let keeper = keeper(data);
+    strongroom_upgrade::convert(data, options, &keeper).await
 }
 
-/// Opens the log and the state in `data` to look at them, with all committed entries applied. An earlier release can
-/// still open its directory afterwards. Nothing may be appended.
+/// Opens the log and the state in `data`, which must be [converted](convert).
 ///
 /// # Errors
-/// As [`open`].
-pub async fn open_to_inspect(data: &DataDir, options: StorageOptions) -> Result<Storage, StoreError> {
-    let storage = Storage::open(data, options, keeper(data)).await?;
-    apply_committed(&storage.log, &storage.state_store).await?;
-    Ok(storage)
+/// As [`Storage::open`].
+pub async fn open(data: &DataDir, options: StorageOptions) -> Result<Storage, StoreError> {
+    Storage::open(data, options, keeper(data)).await
 }
 
 fn keeper(data: &DataDir) -> Keeper {

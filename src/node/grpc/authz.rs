@@ -98,7 +98,7 @@ impl Service {
         } else if must_name_storage {
             return Err(ServiceError::failed_precondition(format!(
                 "the calling node did not send the ID of this node's data directory (header \
-                 {STORAGE_HEADER}). If this persists, report the bug with the logs of both nodes"
+                 {STORAGE_HEADER}). That is normal while it runs release 0.4.0 or earlier: go on with the upgrade"
             )));
         }
         self.node.check_addressee(header(request, CLUSTER_HEADER), None).map_err(refused)?;

@@ -76,6 +76,7 @@ impl PeerService for Service {
         request: Request<Streaming<Envelope>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let caller = self.authorize_peer(&request)?;
+        self.node.commit_upgrade().await?;
         // An error at once: if the stream merely ended, the leader would open another, and another.
         if self.node.voting_state() == VotingState::None {
             return Err(NodeError::from(PeerError::Recovering).into());
@@ -91,6 +92,7 @@ impl PeerService for Service {
 
     async fn vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         let caller = self.authorize_peer(&request)?.id;
+        self.node.commit_upgrade().await?;
         self.node.check_candidate(&Self::member_call(&request, caller)?).await?;
         Ok(Response::new(self.node.vote(caller, &request.into_inner().body).await.map_err(NodeError::from)?))
     }
@@ -104,6 +106,7 @@ impl PeerService for Service {
 
     async fn transfer_leader(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         let caller = self.authorize_peer(&request)?.id;
+        self.node.waiting().check_is_over()?;
         if self.is_draining() {
             // At once, so that a leader that is stopping too does not wait for this node.
             return Err(Status::failed_precondition(
@@ -130,6 +133,7 @@ impl PeerService for Service {
         request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<Envelope>, Status> {
         let caller = self.authorize_peer(&request)?.id;
+        self.node.commit_upgrade().await?;
         Ok(Response::new(
             self.node.install_snapshot(caller, request.into_inner()).await.map_err(NodeError::from)?,
         ))
@@ -179,6 +183,7 @@ impl PeerService for Service {
 
     async fn digests(&self, request: Request<DigestsRequest>) -> Result<Response<DigestsResponse>, Status> {
         self.authorize_member(&request)?;
+        self.node.waiting().check_is_over()?;
         let request = request.into_inner();
         let mut answer = self.node.maintenance.divergence.digests(&request);
         answer.cannot_reveal = request.asks_readiness && self.has_lasting_fault(READINESS_TIMEOUT).await;
@@ -199,7 +204,7 @@ impl PeerService for Service {
         request: Request<FetchSnapshotRequest>,
     ) -> Result<Response<Self::FetchSnapshotStream>, Status> {
         let caller = self.authorize_member(&request)?.id;
-        let chunks = self.node.maintenance.snapshots.offer(caller, request.into_inner().min_index).await?;
+        let chunks = self.node.maintenance.snapshots.offer(caller, request.into_inner()).await?;
         Ok(Response::new(chunks.map(Ok).boxed()))
     }
 
@@ -223,6 +228,7 @@ impl PeerService for Service {
     ) -> Result<Response<ProveCustodyResponse>, Status> {
         self.authorize_member(&request)?;
         self.refuse_in_quarantine()?;
+        self.node.waiting().check_is_over()?;
         let ProveCustodyRequest { key_id, nonce, min_index } = request.into_inner();
         // A node that cannot catch up in time answers for what it has.
         drop(self.node.wait_applied(min_index).await);
@@ -235,6 +241,7 @@ impl PeerService for Service {
     ) -> Result<Response<AuditCheckpointResponse>, Status> {
         self.authorize_member(&request)?;
         self.refuse_in_quarantine()?;
+        self.node.waiting().check_is_over()?;
         Ok(Response::new(AuditCheckpointResponse { checkpoint: self.checkpoint().await?.render() }))
     }
 }

@@ -9,7 +9,6 @@ use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::notify::{GivenUp, NotifyAction, ReceiverRecord};
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;
@@ -100,13 +99,6 @@ impl Courier {
     async fn step(&mut self) -> Result<Result<(), String>, NodeError> {
         if self.node.cluster()?.is_none() {
             return Ok(Ok(()));
-        }
-        if self.node.feature_level()? < FeatureLevel::VERSION_0_2 {
-            return Ok(Err(format!(
-                "notifications are off until the cluster's upgrade is complete (feature level {}), so \
-                 finish upgrading all nodes",
-                FeatureLevel::VERSION_0_2
-            )));
         }
         let (name, began) = (self.receiver.name.clone(), Instant::now());
         let read = self.node.read_briefly(move |node| {

@@ -10,7 +10,6 @@ use strongroom_domain::command::Action;
 use strongroom_domain::latest::Event;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing::{TestReplica, day};
 use strongroom_values::ids::{Role, Timestamp};
 
@@ -227,7 +226,7 @@ fn a_record_of_a_restored_cluster_has_another_id_than_the_lost_one_of_its_number
 
 #[test]
 fn a_filter_also_selects_decisions_without_a_quorum_and_only_machines_of_its_groups() {
-    let state = TestReplica::new(FeatureLevel::VERSION_0_2).state;
+    let state = TestReplica::new().state;
     let policy = Policy::from_json(r#"{"groups": {"desks": ["PC-*"], "board": ["CEO-*"]}}"#).unwrap();
     let events = |settings: &ReceiverSettings| -> Vec<String> {
         let messages =
@@ -250,7 +249,7 @@ fn a_filter_also_selects_decisions_without_a_quorum_and_only_machines_of_its_gro
 
 #[test]
 fn records_that_expire_unsent_and_an_unknown_group_cause_warnings() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     replica.apply(Role::Node, Action::Notify(NotifyAction::Register("siem".to_owned())));
     let began = lookup::heads(&replica.state).unwrap().audit.sequence;
     replica.keep_audit_for(30, 1);

@@ -55,6 +55,9 @@ pub enum NodeError {
     /// The cluster refuses this node: it is not a member, or no longer, or its certificate is revoked.
     #[error("the cluster refuses this node: {0}")]
     Excluded(String),
+    /// This node waits for the [cut-over](super::cut_over).
+    #[error("{0}")]
+    Upgrading(String),
     /// The consensus core has stopped. The node must be restarted.
     #[error(
         "this node is out of service: {0}. Use another node. Unless this node was stopped on purpose, check \
@@ -132,7 +135,7 @@ fn full_text(full: &[NodeId]) -> String {
     full.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ")
 }
 
-// Not derived, which would make the refusal the error's source and show its frozen text as well.
+// Not derived, which would make the refusal the error's source and show its text twice.
 impl From<Refusal> for NodeError {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
@@ -176,6 +179,7 @@ impl From<&NodeError> for Failure {
             | NodeError::Declined(_)
             | NodeError::DiskFull(_)
             | NodeError::Excluded(_)
+            | NodeError::Upgrading(_)
             | NodeError::NoCluster
             | NodeError::NoQuorum(_)
             | NodeError::NotLeader(_)

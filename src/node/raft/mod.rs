@@ -8,6 +8,7 @@
 //! | [`consensus`] | commits commands, confirms reads, knows the members and this replica |
 //! | [`admission`] | says whether this node may take a command now |
 //! | [`membership`] | changes the members and the leader |
+//! | [`cut_over`] | takes a node from the data of an earlier release to that of the upgraded cluster |
 //! | [`recovery`] | starts a new cluster from one surviving node |
 //! | [`salvage`] | brings back what the cluster has lost: from a node's own disk, an old node, or an old disk |
 //! | [`maintenance`] | runs the background tasks; none of the modules above imports it |
@@ -15,6 +16,7 @@
 
 pub mod admission;
 pub mod consensus;
+pub mod cut_over;
 mod error;
 pub mod maintenance;
 pub mod membership;

@@ -43,6 +43,13 @@ fn feature_level_text(level: FeatureLevel, supported: FeatureLevel) -> String {
             env!("CARGO_PKG_VERSION")
         );
     }
+    if supported < FeatureLevel::FIRST {
+        return format!(
+            "the setting upgrade.hold_feature_level keeps this node at feature level {supported}, but this \
+             release needs at least level {}. Remove the setting",
+            FeatureLevel::FIRST
+        );
+    }
     format!(
         "the setting upgrade.hold_feature_level keeps this node at feature level {supported}, but the \
          cluster is already at level {level} and cannot go back. Remove the setting (this release supports \

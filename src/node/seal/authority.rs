@@ -51,8 +51,8 @@ impl Keyring {
         self.authority.as_ref()
     }
 
-    /// A number that grows whenever clients are to trust other certificates. Below feature level 13 it is the version of
-    /// the data key.
+    /// A number that grows whenever clients are to trust other certificates. For a CA that has no version of its own,
+    /// it is that of the data key.
     pub fn authority_version(&self) -> u32 {
         self.authority().and_then(ClusterAuthority::version).unwrap_or(self.current_version())
     }
@@ -66,7 +66,7 @@ impl Keyring {
     }
 
     /// The same keyring with a root for each of the `offline` recipients, and the failures of plugins. Those recipients
-    /// get none. Nodes of 0.2.0 cannot read the result. Blocks while plugins run.
+    /// get none. Blocks while plugins run.
     ///
     /// # Errors
     /// The others of [`Keyring::seal_to`].
@@ -100,7 +100,7 @@ impl Keyring {
     }
 
     /// The keyring of a cluster that begins from the state of this one, whose members had these API `endpoints`. It has
-    /// a new data key and a new CA. Nodes of 0.2.0 cannot read it. Blocks while a plugin opens the root.
+    /// a new data key and a new CA. Blocks while a plugin opens the root.
     ///
     /// # Errors
     /// As [`Keyring::rotated`].

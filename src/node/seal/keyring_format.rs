@@ -28,7 +28,7 @@ use super::keyring::{DATA_KEYS_MAX, KEY_BYTES, Key, Keyring};
 pub const KEYRING_FORMAT_VERSION: u8 = 1;
 /// The format version of a keyring with a CA.
 const FORMAT_WITH_AUTHORITY: u8 = 2;
-/// The format version of a keyring whose CA has an extension, from feature level 13 on.
+/// The format version of a keyring whose CA has an extension.
 const FORMAT_WITH_EXTENSION: u8 = 4;
 
 const HEADER_BYTES: usize = 1 + 16 + KEY_BYTES + 4;

@@ -74,7 +74,10 @@ impl Admin for AdminView {
         if let Some(why) = node.shortfall() {
             reasons.push(format!("this node does not vote: {why}"));
         }
-        if node.leader_in_contact().is_none() {
+        if let Some(wait) = node.waiting().current() {
+            // A rolling restart asks this before it goes on to the next node, which is what this one waits for.
+            reasons.extend((!wait.is_before_the_pause()).then(|| format!("this node {wait}")));
+        } else if node.leader_in_contact().is_none() {
             reasons.push(
                 "this node knows no leader: check that a majority of the nodes is running and reachable"
                     .to_owned(),
@@ -379,7 +382,7 @@ impl AdminView {
         let keyring = wire::keyring_status(&view).ok().flatten();
         let keyring = keyring.as_ref();
         metric_list! {
-            /// Highest feature level this release can apply.
+            /// Highest feature level this release supports.
             strongroom_feature_level_supported = u64::from(FeatureLevel::SUPPORTED.0);
             /// Feature level of the cluster, as this replica has it.
             strongroom_feature_level = lookup::feature_level(&view).ok().map(|level| u64::from(level.0));

@@ -24,8 +24,8 @@ use crate::service::Service;
 use crate::service::gate::Gate;
 
 /// Longest a test waits for a condition.
-const DEADLINE: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(20);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
+pub(crate) const POLL: Duration = Duration::from_millis(20);
 
 /// A node that serves in this process.
 pub(crate) struct Running {
@@ -37,6 +37,13 @@ pub(crate) struct Running {
 }
 
 impl Running {
+    pub(crate) async fn start(config: &Config) -> Result<Self, ServerError> {
+        let server = Server::start(config).await?;
+        let (node, stop) = (server.node().clone(), StopSignals::default());
+        let (gate, service) = (server.service.gate.clone(), server.service.clone());
+        Ok(Self { node, gate, service, ended: tokio::spawn(server.run(stop.clone())), stop })
+    }
+
     /// Waits until the node stops by itself.
     pub(crate) async fn ended(self) -> Result<(), ServerError> {
         drop((self.node, self.service));
@@ -104,10 +111,7 @@ impl Fixture {
     }
 
     pub(crate) async fn serve(&self, id: NodeId) -> Running {
-        let server = Server::start(&self.config(id)).await.unwrap();
-        let (node, stop) = (server.node().clone(), StopSignals::default());
-        let (gate, service) = (server.service.gate.clone(), server.service.clone());
-        Running { node, gate, service, ended: tokio::spawn(server.run(stop.clone())), stop }
+        Running::start(&self.config(id)).await.unwrap()
     }
 
     /// Nodes 1 to 3 as voters, led by node 1.
@@ -136,7 +140,10 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 pub(crate) async fn add(leader: &Node, address: &str) -> Result<(), NodeError> {
-    let kind = ChangeKind::Add { peer_address: address.to_owned(), learner: false };
+    change(leader, ChangeKind::Add { peer_address: address.to_owned(), learner: false }).await
+}
+
+pub(crate) async fn change(leader: &Node, kind: ChangeKind) -> Result<(), NodeError> {
     let change = Change { kind, dry_run: false, any_voter_count: true };
     let (progress, _listening) = mpsc::channel(PROGRESS_MAX);
     let order = ChangeContext {

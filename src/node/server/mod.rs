@@ -32,7 +32,6 @@ use strongroom_config::{Config, DirectorySettings, NodeLimits, TrustedProxies};
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Initialize, Reply};
 use strongroom_domain::latest::{Credential, Source};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, WebTls};
 use strongroom_replication::ReplicaOptions;
 use strongroom_store::directory::{DataDir, Owner};
@@ -56,7 +55,7 @@ use crate::backup::{BackupError, BackupKeeper};
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
 use crate::raft::admission::{kin, removed};
-use crate::raft::{Node, NodeError, NodeOptions, open_storage};
+use crate::raft::{Node, NodeError, NodeOptions, cut_over, open_storage};
 use crate::seal::{Keyring, NodeKey, SealError};
 use crate::service::authority::OwnCredential;
 use crate::service::custody::Guesses;
@@ -92,10 +91,10 @@ pub enum ServerError {
     Backup(#[from] BackupError),
     /// Whoever holds the feature level expects to be able to roll back.
     #[error(
-        "upgrade.hold_feature_level is set, but this upgrade cannot be rolled back: the node must convert its \
-         data directory, which older releases then refuse. Nothing was converted. Either install the old \
-         release again, or make a backup, remove the setting and restart all nodes at once (see \"Upgrade\" \
-         in the manual)"
+        "upgrade.hold_feature_level is set, but the upgrade from release 0.4.0 or earlier cannot be held. It is a \
+         cut-over: once more than half of the nodes run this release, there is no way back. Nothing was \
+         converted. Either install the old release again, or make a backup and remove the setting (see \
+         \"Upgrade\" in the manual)"
     )]
     Held,
     #[error(
@@ -142,13 +141,21 @@ struct Claimed<S = StorageOptions> {
     storage: S,
 }
 
+impl Claimed {
+    /// Converts the data, if an earlier release has written it.
+    async fn converted(mut self, config: &Config) -> Result<Self, ServerError> {
+        if config.upgrade.hold_feature_level.is_some() && self.directory.has_earlier_format()? {
+            return Err(ServerError::Held);
+        }
+        crate::disk::convert(&mut self.directory, &self.storage).await?;
+        Ok(self)
+    }
+}
+
 /// Opens the data directory and starts consensus, for `server` and `init` alike. The node serves no port yet.
 async fn assemble(config: &Config) -> Result<(Node, Tls, OwnCredential), ServerError> {
     mutation::announce();
-    let Claimed { tls, directory, key, options, storage } = claim(config)?;
-    if config.upgrade.hold_feature_level.is_some() && directory.has_earlier_format()? {
-        return Err(ServerError::Held);
-    }
+    let Claimed { tls, directory, key, options, storage } = claim(config)?.converted(config).await?;
     let storage = open_storage(config.node_id, &directory, storage, &tls).await?;
     recover::refuse_unfinished(&directory, &storage)?;
     let own = credential::own(config, &key)?;
@@ -261,6 +268,7 @@ async fn initialize_node(
     if node.cluster()?.is_some() {
         return Err(ServerError::AlreadyInitialized(config.data_dir.display().to_string()));
     }
+    node.waiting().check_is_over()?;
     // The directory holds remains of another cluster, and a new one must start empty.
     if node.shortfall().is_some() {
         return Err(NodeError::from(PeerError::Recovering).into());
@@ -269,9 +277,7 @@ async fn initialize_node(
     let keyring =
         if config.tls.is_from_cluster() { keyring.with_authority(&config.cluster)? } else { keyring };
     // At once, so that the first profile and the first backup have it. A failed plugin fails the next step too.
-    let has_roots = config.upgrade.feature_level() >= FeatureLevel::VERSION_0_3;
-    let offline = Vec::from_iter(has_roots.then(|| offline_recipient.to_ascii_lowercase()));
-    let (keyring, _) = keyring.with_roots(&offline)?;
+    let (keyring, _) = keyring.with_roots(&[offline_recipient.to_ascii_lowercase()])?;
     let age_file = keyring.seal_to(&[node.recipient(), offline_recipient.clone()])?;
     let (options, at, cluster) = (node.options(), now(), ClusterId(Uuid::new_v4()));
     let initialize = Initialize {
@@ -434,7 +440,8 @@ impl Server {
         let admin =
             Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, runner, pages);
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
-        tokio::join!(removed::ask_whether_removed(&service.node), kin::look_around(&service.node));
+        let node = &service.node;
+        tokio::join!(removed::ask_whether_removed(node), kin::look_around(node), cut_over::look_around(node));
         duties::start_for_clients(&service, &Arc::new(checks));
         let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
         let clients = PortLimits { proxies, ..PortLimits::of(bound(limits.max_connections)) };

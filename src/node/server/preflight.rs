@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 use strongroom_config::Config;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::tls::{CertificateKind, CredentialFile, Tls, TlsError, certificates_in};
 use strongroom_store::directory::{DataDir, Inspection, Owner};
@@ -56,6 +57,12 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
     }
     if let Some(text) = super::checks::unused_list_warning(config) {
         findings.warn("tls.crl", sentence(&text));
+    }
+    // Not a problem here, because the start has more to say if the data directory is that of an old release.
+    if config.upgrade.feature_level() < FeatureLevel::FIRST {
+        let first = FeatureLevel::FIRST;
+        let text = format!("This release does not start while it is held below feature level {first}.");
+        findings.warn("upgrade.hold_feature_level", text);
     }
     findings.addresses(config);
     findings.web(config, is_known);

@@ -13,7 +13,6 @@ use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_domain::cluster::{NODES_MAX, NodeRecord};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{RowsExt as _, StateError};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_store::staging::Staging;
@@ -177,8 +176,7 @@ async fn carry_out(
     let (key, staging) = super::identity::with_directory(config, begin)?;
     let (recipient, is_ours) = (key.recipient(), is_ours && key_file.exists());
     let first = FirstMember { id: config.node_id, member: member(config, staging.stage()), recipient };
-    let successor = (!is_copy).then(|| config.upgrade.feature_level());
-    let cluster = backup::restore_as(contents, keyring, staging.stage(), first, successor).await?;
+    let cluster = backup::restore_as(contents, keyring, staging.stage(), first, is_copy).await?;
     staging.finish(is_ours.then_some(key_file).as_slice())?;
     Ok(cluster)
 }
@@ -231,7 +229,7 @@ fn objections(config: &Config, contents: &BackupContents) -> Result<Vec<String>,
              another node_id"
         ));
     }
-    let level = lookup::feature_level(&contents.rows)?.max(FeatureLevel::BACKUPS);
+    let level = lookup::feature_level(&contents.rows)?;
     if config.upgrade.feature_level() < level {
         objections.push(format!(
             "this restore needs feature level {level}, but the node is held at a lower level. Remove the \

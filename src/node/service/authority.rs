@@ -16,7 +16,6 @@ use strongroom_domain::command::Action;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{
     AdoptAuthorityRequest, AuthorityStatus, Credential, Directory, DirectoryRequest, ShowAuthorityRequest,
 };
@@ -70,7 +69,6 @@ impl Service {
     ) -> Result<Directory, ServiceError> {
         self.authorize_self(caller)?;
         self.check_serves()?;
-        self.require_level(FeatureLevel::VERSION_0_2)?;
         if self.node.keyring()?.authority().is_none() {
             let (request, by, source) =
                 (RequestId(Uuid::new_v4()), caller.identity.clone(), caller.source.clone());
@@ -218,7 +216,7 @@ impl Service {
     async fn try_to_register(&self) -> Result<Next, ServiceError> {
         let (public_key, replicated) = (self.own.key.hash, self.tls.replicated());
         // The door shows that the keyring was followed.
-        if replicated.door.is_none() || self.node.feature_level()? < FeatureLevel::VERSION_0_2 {
+        if replicated.door.is_none() {
             return Ok(Next::AsUsual);
         }
         if replicated.node_keys.get(&self.node_id()) != Some(&public_key) {

@@ -6,11 +6,9 @@ use std::sync::Arc;
 use strongroom_domain::access::credentials::scope::{Members, SCOPED_ROLES};
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::access::people::leavers::{Disabled, FormerHolder, blocks_caller};
-use strongroom_domain::apply::too_new;
 use strongroom_domain::command::{Action, Command};
 use strongroom_domain::latest::{AnyAction, Credential, Source};
 use strongroom_domain::policy::{self, Operation};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
 use strongroom_store::quarantine::Cause;
@@ -172,10 +170,7 @@ impl Service {
             return Err(stopping());
         }
         self.refuse_if_removed_or_clone()?;
-        if !caller.identity.is_plain() {
-            // Members of an older release could not decode a command of this caller.
-            self.require_level(FeatureLevel::VERSION_0_2)?;
-        }
+        self.node.waiting().check(operation)?;
         // The cluster knows the key of a node before it is a member, and after it has left.
         if let Some(node) = caller.identity.node_id().filter(|_| caller.certificate.is_some())
             && (self.node.has_left(node)? || (operation != Operation::Status && !self.node.is_member(node)))
@@ -233,18 +228,9 @@ impl Service {
 
     /// The operation to authorise for something that a second person does. Root on this node is one too. It gets an operation
     /// that only members have, so a node that is joining or has left is still denied.
-    ///
-    /// # Errors
-    /// As [`Service::require_level`], for root.
-    pub(super) fn unless_root(
-        &self,
-        caller: &Caller,
-        operation: Operation,
-    ) -> Result<Operation, ServiceError> {
-        if caller.identity.role != Role::Node || self.authorize_self(caller).is_err() {
-            return Ok(operation);
-        }
-        self.require_level(FeatureLevel::VERSION_0_3).map(|()| Operation::Reconcile)
+    pub(super) fn unless_root(&self, caller: &Caller, operation: Operation) -> Operation {
+        let is_root = caller.identity.role == Role::Node && self.authorize_self(caller).is_ok();
+        if is_root { Operation::Reconcile } else { operation }
     }
 
     /// Checks that the caller has the identity of this very node, as a hook on its machine does.
@@ -277,34 +263,13 @@ impl Service {
     /// action as well, and limits how many such records one person can cause. Without a quorum, only this
     /// node's log tells of the denial: the journal is reserved for people who may see keys.
     pub async fn record_denial(&self, caller: Caller, request: RequestId, action: Action) {
-        // Releases below this level do not limit the number of records.
-        let is_limited = self.node.feature_level().is_ok_and(|level| level >= FeatureLevel::DESK);
-        if self.refuse_in_quarantine().is_err() || !is_limited {
+        if self.refuse_in_quarantine().is_err() {
             return;
         }
         let command = caller.command(request, action);
         if let Err(error) = self.node.propose_within(&command, self.reveal_timeout).await {
             tracing::warn!(by = %command.by, error = chain(&error), "a denial was not audited");
         }
-    }
-
-    /// Refuses a request that the cluster does not support yet. The refusal is temporary: it ends once every
-    /// member runs a newer release. Apply would answer with a conflict, which clients take as final.
-    ///
-    /// # Errors
-    /// `UNAVAILABLE` if the feature level of this replica is below `required`.
-    pub(super) fn require_level(&self, required: FeatureLevel) -> Result<(), ServiceError> {
-        let allowed = self.node.feature_level()?;
-        if required <= allowed {
-            return Ok(());
-        }
-        Err(ServiceError::unavailable(too_new(required, allowed).to_string()))
-    }
-
-    /// Whether the cluster has assignments, and its commands may have credentials. A node
-    /// that cannot read its level fails the request elsewhere.
-    pub fn has_assignments(&self) -> bool {
-        !self.node.feature_level().is_ok_and(|level| level < FeatureLevel::VERSION_0_2)
     }
 
     /// Checks whether a stream that was authorised may continue. A node that is stopping finishes its streams.
@@ -354,12 +319,14 @@ impl Service {
         Ok(self.node.cluster()?.map(drop).ok_or(NodeError::NoCluster)?)
     }
 
-    /// Refuses requests if this node was removed from the cluster, is a clone, or is paused.
+    /// Refuses requests if this node was removed from the cluster, is a clone, or is paused, or if the nodes that it waits
+    /// for in an upgrade serve in its place.
     ///
     /// # Errors
     /// `UNAVAILABLE`, so that the caller tries another node.
     pub(super) fn refuse_if_removed(&self) -> Result<(), ServiceError> {
         self.refuse_if_removed_or_clone()?;
+        self.node.waiting().check_serves()?;
         Ok(self.node.check_is_not_paused()?)
     }
 

@@ -7,7 +7,6 @@ use futures_util::{FutureExt as _, stream};
 use strongroom_domain::cluster::backup::{BackupRecord, DrillOutcome, backup_records};
 use strongroom_domain::command::{Action, BackupAction};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{
     BackupChunk, BackupStatus, Consistency, CreateBackupRequest, DrillRequest, DrillResponse, FreezeRequest,
     FreezeResponse, ThawRequest, ThawResponse,
@@ -55,7 +54,6 @@ impl Service {
         _request: DrillRequest,
     ) -> Result<ResponseStream<DrillResponse>, ServiceError> {
         self.authorize(caller, Operation::BackUp)?;
-        self.require_level(FeatureLevel::BACKUPS)?;
         let cluster_index = self.fresh(Consistency::Quorum.into()).await?.applied;
         let (backups, node) = (self.backups.clone(), self.node.options().id);
         let caller = caller.clone();
@@ -112,12 +110,10 @@ impl Service {
         Ok((newest.map(status), warnings))
     }
 
-    /// A backup shows no secret, and is needed most without a quorum or before the end of an upgrade. Then only the
-    /// log tells of it.
+    /// A backup shows no secret, and is needed most without a quorum. Then only the log tells of it.
     async fn send_backup(&self, caller: &Caller, serving: &Serving<BackupChunk>) -> Result<(), ServiceError> {
         let backup = Backup::take(&self.node, &self.tls).await?;
-        let audited = self.require_level(FeatureLevel::BACKUPS).is_ok()
-            && (backup.manifest.quorum || self.node.leader_in_contact().is_some());
+        let audited = backup.manifest.quorum || self.node.leader_in_contact().is_some();
         if audited {
             self.backups.commit(&caller.bulk_command(Action::Backup(BackupAction::Export))).await?;
         }

@@ -14,7 +14,6 @@ use strongroom_domain::access::people::leavers::{Disabled, blocks_sign_in};
 use strongroom_domain::access::people::{Person, taken};
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::latest::Credential;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::{Role, UserName};
 use strongroom_values::refusal::Refusal;
@@ -54,12 +53,8 @@ impl Service {
         caller: Caller,
         sign_in: &SignIn,
     ) -> Result<Result<UserName, Refusal>, ServiceError> {
-        let SignIn { subject, name, claimed, scopes } = sign_in;
-        if !scopes.is_empty() {
-            // A member of an older release would take the session for one without a limit.
-            self.require_level(FeatureLevel::VERSION_0_2)?;
-        }
-        if self.has_assignments() && !self.is_of_leaver(sign_in)? {
+        let SignIn { subject, name, claimed, .. } = sign_in;
+        if !self.is_of_leaver(sign_in)? {
             let changes = Person::after_sign_in(&self.node.view()?, (subject, name, claimed), now())?;
             if !changes.as_ref().is_ok_and(Vec::is_empty) {
                 match (self.commit_binding(&caller, sign_in).await?, changes) {
@@ -81,9 +76,6 @@ impl Service {
         sign_in: &SignIn,
     ) -> Result<Result<UserName, Refusal>, NodeError> {
         let SignIn { subject, name, claimed, .. } = sign_in;
-        if !self.has_assignments() {
-            return Ok(Ok(name.clone()));
-        }
         if self.is_of_leaver(sign_in)? {
             return Ok(Err(Disabled::refusal()));
         }

@@ -12,6 +12,7 @@ use strongroom_protocol::proto::{
     NodeStatus, OriginRequest, RotateKeyringRequest, RotateKeyringResponse, StatusRequest, StatusResponse,
     WarningStep,
 };
+use strongroom_store::format;
 use strongroom_values::ids::{NodeId, Role, Timestamp};
 
 use super::authz::Caller;
@@ -21,13 +22,16 @@ use super::sessions::OtherServer;
 use super::{Service, ServiceError, failing, health, now, places, settings, wire};
 use crate::raft::RotationOrder;
 use crate::raft::admission::clock_skew::is_credible;
-use crate::raft::admission::feature_level::{held_back, supported_by};
+use crate::raft::admission::feature_level::held_back;
 use crate::raft::consensus::AuthorityChange;
 use strongroom_replication::network::peers::{describe, process};
 use strongroom_replication::types::Member;
 
 /// Longest a member may take to answer before it is listed as unreachable.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// What the upgraded cluster says of a node that still runs release 0.4.0 or earlier.
+const LEFT_BEHIND: &str = "still runs the earlier release, so it gets no changes, and shows keys by access rights \
+                           that may have ended. Upgrade or stop it now";
 
 impl Service {
     /// Returns the status of the cluster. Of its nodes, an end user learns only what a client needs: which one leads, and
@@ -200,7 +204,7 @@ impl Service {
         let mut status = StatusResponse {
             cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
             cluster_name: self.tls.identity().cluster.to_string(),
-            leader: vitals.leader,
+            leader: self.node.waiting().current().map_or(vitals.leader, |wait| wait.leader),
             term: vitals.term,
             nodes,
             failure_tolerance: self.node.failure_tolerance(),
@@ -292,6 +296,7 @@ impl Service {
             opened_all_at_ms: opening.complete.map(|pass| pass.at.0),
             keys_opened: opening.complete.map_or(0, |pass| pass.opened),
             strays: self.node.strays().current(),
+            upgrade_wait: self.node.waiting().current().map(|wait| wait.to_string()).unwrap_or_default(),
             clock_ahead_ms: self.node.clock_skew().0,
             clock_fault: self.node.clock_fault().map(|skew| skew.to_string()).unwrap_or_default(),
             ..NodeStatus::default()
@@ -320,6 +325,12 @@ impl Service {
             settings: Some(self.settings.as_ref().clone()),
             last_write_ms: self.last_stamp().map(|stamp| stamp.0),
             sees_two_histories: self.node.maintenance.divergence.sees_two_histories(),
+            standing: self
+                .node
+                .waiting()
+                .standing()
+                .map(|own| format::encode(&own).into())
+                .unwrap_or_default(),
         })
     }
 
@@ -341,8 +352,11 @@ impl Service {
         let unreachable = NodeStatus { role: "unreachable".to_owned(), ..NodeStatus::default() };
         let reachable = described.is_some();
         let about = described.and_then(|described| described.status.clone()).unwrap_or(unreachable);
+        let is_left_behind =
+            reachable && about.feature_level < FeatureLevel::FIRST.0 && !self.node.waiting().holds();
         NodeStatus {
             id,
+            upgrade_wait: if is_left_behind { LEFT_BEHIND.to_owned() } else { about.upgrade_wait },
             zone: member.zone.clone(),
             api_address: member.api_address.clone(),
             peer_address: member.peer_address.clone(),
@@ -398,7 +412,7 @@ fn without_nodes(status: StatusResponse) -> StatusResponse {
 
 /// The members that keep the feature level from rising, although others run a newer release.
 fn feature_level_warnings(level: FeatureLevel, nodes: &[NodeStatus]) -> Vec<String> {
-    let supports = |node: &NodeStatus| node.reachable.then(|| supported_by(node));
+    let supports = |node: &NodeStatus| node.reachable.then_some(FeatureLevel(node.feature_level));
     let members: Vec<_> = nodes.iter().map(|node| (node.id, supports(node))).collect();
     let holding = held_back(level, &members);
     holding

@@ -76,7 +76,6 @@ impl Service {
                 person: none.clone(),
                 cluster: none,
                 always_approve: false,
-                level: lookup::feature_level(view)?,
             };
             let Reveal { key_id, user, reason } = &reveal;
             let request = RevealRequest { by: &by, key_id: *key_id, user: user.as_ref(), reason, at: now() };
@@ -95,10 +94,7 @@ impl Service {
         let (secret, package) = (sealed.open()?, sealed.package_if(allowed.wants_package)?);
         let key = sealed.key;
         let (shown, by, named) = (key.clone(), allowed.by.clone(), allowed.reveal.user.clone());
-        let has_assignments = self.has_assignments();
-        let read = move |node: &Consensus| {
-            Ok(Remarks::read(&node.view()?, &shown, &by, named.as_ref(), has_assignments))
-        };
+        let read = move |node: &Consensus| Ok(Remarks::read(&node.view()?, &shown, &by, named.as_ref()));
         let Remarks { users, stranger, warning, replaced_by } = self.node.read_briefly(read).await?;
         let (audit_sequence, journal, journal_sequence) = match allowed.on_record {
             OnRecord::Audit(sequence) => (sequence, String::new(), 0),
@@ -182,14 +178,8 @@ struct Remarks {
 
 impl Remarks {
     /// The reveal is audited, so a row that cannot be read must not withhold the key. Nobody is then known as its user.
-    fn read(
-        rows: &dyn Rows,
-        key: &KeyRecord,
-        by: &Identity,
-        named: Option<&UserName>,
-        has_assignments: bool,
-    ) -> Self {
-        let mut remarks = Self::try_read(rows, key, by, named, has_assignments).unwrap_or_else(|error| {
+    fn read(rows: &dyn Rows, key: &KeyRecord, by: &Identity, named: Option<&UserName>) -> Self {
+        let mut remarks = Self::try_read(rows, key, by, named).unwrap_or_else(|error| {
             tracing::error!(%error, key_id = %key.id, "the users of a revealed key cannot be read");
             Self { stranger: named.filter(|_| is_unchecked(by)).cloned(), ..Self::default() }
         });
@@ -202,26 +192,23 @@ impl Remarks {
         key: &KeyRecord,
         by: &Identity,
         named: Option<&UserName>,
-        has_assignments: bool,
     ) -> Result<Self, StateError> {
         let machine: MachineRecord = rows.required(&key.machine.row_key())?;
         let shown = MachineKeyState { history: lookup::history(rows, key.id)?, key: key.clone() };
-        let rights = has_assignments.then(|| ComputerFacts::read(rows, &machine, now())).transpose()?;
+        let rights = ComputerFacts::read(rows, &machine, now())?;
+        let holders = rights.holders(rows, &shown)?.into_iter();
+        let names = Vec::from_iter(holders.flat_map(|one| [&one.user, rights.shown_name(&one.user)]));
         // The help desk checks its caller against these.
         let mut users = machine.users;
-        if let Some(rights) = &rights {
-            let holders = rights.holders(rows, &shown)?.into_iter();
-            let names = Vec::from_iter(holders.flat_map(|one| [&one.user, rights.shown_name(&one.user)]));
-            users.retain(|user| names.contains(&user));
-        }
+        users.retain(|user| names.contains(&user));
         if let Some(own) = &by.user() {
-            let listed_as = rights.as_ref().map_or(own, |rights| rights.shown_name(own));
+            let listed_as = rights.shown_name(own);
             users.retain(|user| user == own || user == listed_as);
         }
         let (mut stranger, mut warning) = (None, RevealWarning::default());
         match named {
             _ if !is_unchecked(by) => {}
-            None => warning.removed_at_ms = rights.as_ref().and_then(last_removal).map(|at| at.0),
+            None => warning.removed_at_ms = last_removal(&rights).map(|at| at.0),
             Some(named) => {
                 let cause = lookup::policy(rows)
                     .and_then(|policy| rules::cause_for(rows, &policy, key, named, now()))
@@ -287,7 +274,7 @@ mod tests {
         let named: UserName = r"CORP\user1".parse().unwrap();
         for (role, stranger) in [("helpdesk-advanced", Some(&named)), ("helpdesk", None)] {
             let by = format!("spiffe://test/{role}/desk").parse().unwrap();
-            let remarks = Remarks::read(&Memory::new(), &key, &by, Some(&named), true);
+            let remarks = Remarks::read(&Memory::new(), &key, &by, Some(&named));
             assert!(remarks.users.is_empty());
             assert_eq!(remarks.stranger.as_ref(), stranger);
         }

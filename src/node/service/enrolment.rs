@@ -8,7 +8,6 @@ use strongroom_domain::access::credentials::enrolment::{
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{
     Consistency, CreateEnrolmentKeyRequest, CreateEnrolmentKeyResponse, DeviceCertificate, EnrolRequest,
@@ -249,7 +248,6 @@ impl Service {
             .with_hint("use this computer's own certificate, or enrol it with an enrolment key"));
         }
         if !is_enrolled_as(&machine)? {
-            self.require_level(FeatureLevel::VERSION_0_2)?;
             let action = EnrolmentAction::EnrolComputer { certificate, public_key: key.hash };
             self.change_enrolment(&Caller::checked(identity.clone(), source), action).await?;
         }
@@ -314,7 +312,6 @@ impl Service {
 
     /// Commits `action`, and waits until this replica has it: the caller's next request depends on it.
     async fn change_enrolment(&self, caller: &Caller, action: EnrolmentAction) -> Result<(), ServiceError> {
-        self.require_level(FeatureLevel::ENROLMENT)?;
         self.commit_and_wait(&caller.bulk_command(Action::Enrolment(action))).await.map(drop)
     }
 

@@ -86,8 +86,7 @@ impl Service {
     ) -> Result<(proto::Receipt, Option<Denial>), ServiceError> {
         self.authorize(caller, Operation::Escrow)?;
         let accepts_proof = request.accepts_proof;
-        let (request, ImportedDeposit { mut deposit, .. }) = wire::deposit(request)?;
-        deposit.user = self.storable_user(deposit.user)?;
+        let (request, ImportedDeposit { deposit, .. }) = wire::deposit(request)?;
         if caller.identity.role == Role::Importer && self.is_guessed_name(&deposit.machine, "")? {
             self.label(caller, vec![MachineLabel::read(deposit.machine.clone(), "", "", "")]).await?;
         }

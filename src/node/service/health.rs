@@ -55,7 +55,7 @@ fn voters(status: &StatusResponse) -> impl Iterator<Item = &NodeStatus> {
 
 /// Whether a node that answers cannot count towards a quorum.
 fn is_unfit(node: &NodeStatus) -> bool {
-    !node.doubt.is_empty() || node.stuck_ms.is_some()
+    !node.doubt.is_empty() || node.stuck_ms.is_some() || !node.upgrade_wait.is_empty()
 }
 
 /// Whether a leader is in contact and enough voters are reachable.
@@ -154,6 +154,9 @@ fn node_warnings(
             "the data on node {id} differs from the data on the other nodes, and may be damaged"
         )));
     }
+    if !node.upgrade_wait.is_empty() {
+        warnings.push(Remedy::CutOver.of(format!("node {id} {}", node.upgrade_wait)));
+    }
     if !node.doubt.is_empty() {
         warnings.push(Remedy::Log(id).of(format!(
             "node {id} may have lost data, and does not vote until it has caught up with the other \
@@ -173,7 +176,7 @@ fn node_warnings(
                 .of(format!("node {id} is restoring keys that the cluster lost. Do not erase its disk")),
         );
     }
-    if let Some(ms) = node.stuck_ms.filter(|_| node.doubt.is_empty()) {
+    if let Some(ms) = node.stuck_ms.filter(|_| node.doubt.is_empty() && node.upgrade_wait.is_empty()) {
         warnings.push(Remedy::Restart(id).of(format!(
             "replication to node {id} has been stuck for {}, at change {} of {committed}. Look for the \
              cause in the logs of that node and the leader",
@@ -185,7 +188,7 @@ fn node_warnings(
         warnings.push(Remedy::Wait.of(format!("node {id} is stopping")));
     }
     let behind = committed.saturating_sub(node.applied);
-    if behind >= LAG_WARNING_ENTRIES {
+    if behind >= LAG_WARNING_ENTRIES && node.upgrade_wait.is_empty() {
         warnings.push(Remedy::Log(id).of(format!(
             "replication to node {id} is {behind} changes behind. Its disk or its network may be slow"
         )));

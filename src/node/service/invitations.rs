@@ -11,7 +11,6 @@ use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::number_key;
 use strongroom_domain::state::{RowsExt as _, StateError};
 use strongroom_protocol::proto::membership_change::Change;
@@ -89,7 +88,7 @@ impl Service {
         caller: &Caller,
         request: ApproveInvitationRequest,
     ) -> Result<Invitation, ServiceError> {
-        self.authorize(caller, self.unless_root(caller, Operation::ManageAccess)?)?;
+        self.authorize(caller, self.unless_root(caller, Operation::ManageAccess))?;
         let id = RequestId(wire::uuid("id", &request.id)?);
         self.change_access(caller, InvitationAction::Approve { id }).await?;
         self.invitation(id)
@@ -103,7 +102,7 @@ impl Service {
     ) -> Result<Invitation, ServiceError> {
         let is_operator = caller.identity.role == Role::Operator;
         let operation = if is_operator { Operation::ChangeMembership } else { Operation::ManageAccess };
-        self.authorize(caller, self.unless_root(caller, operation)?)?;
+        self.authorize(caller, self.unless_root(caller, operation))?;
         let id = RequestId(wire::uuid("id", &request.id)?);
         self.change_access(caller, InvitationAction::Withdraw { id }).await?;
         self.invitation(id)
@@ -340,7 +339,6 @@ impl Service {
 
     /// Commits `action`, and waits until this replica has it: the caller's next request depends on it.
     async fn change_access(&self, caller: &Caller, action: InvitationAction) -> Result<(), ServiceError> {
-        self.require_level(FeatureLevel::VERSION_0_2)?;
         self.commit_and_wait(&caller.bulk_command(Action::Invitation(action))).await.map(drop)
     }
 

@@ -4,7 +4,6 @@ use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_protocol::proto::{
     AddRecipientRequest, ListRecipientsRequest, NodeStatus, RecipientFacts, RecipientList,
@@ -59,7 +58,6 @@ impl Service {
         request_id: &str,
         change: RecipientChange,
     ) -> Result<RecipientList, ServiceError> {
-        self.require_level(FeatureLevel::VERSION_0_2)?;
         let (by, source) = (caller.identity.clone(), caller.source.clone());
         let order = RotationOrder { request: wire::request_id(request_id)?, by, source };
         self.node.maintenance.resealing.change_recipients(order, change).await?;

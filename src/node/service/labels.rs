@@ -20,15 +20,15 @@ use super::{Service, ServiceError, now};
 use crate::raft::NodeError;
 
 impl Service {
-    /// Stores `labels`, and returns the machine of each. Below the feature level of labels, that is the one it names. The
-    /// denial says that two-person control has left a unit out.
+    /// Stores `labels`, and returns the machine of each. The denial says that two-person control has left
+    /// a unit out.
     pub(super) async fn label(
         &self,
         caller: &Caller,
         labels: Vec<MachineLabel>,
     ) -> Result<(Vec<MachineId>, Option<Denial>), ServiceError> {
-        if labels.is_empty() || !self.has_assignments() {
-            return Ok((labels.into_iter().map(|label| label.machine).collect(), None));
+        if labels.is_empty() {
+            return Ok((Vec::new(), None));
         }
         let (mut machines, news) = self.place(caller, labels.clone()).await?;
         let mut left_out = None;

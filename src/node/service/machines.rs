@@ -10,7 +10,6 @@ use strongroom_domain::latest::{Computer, Denial, StatedUsers};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::cache::Cached;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{
     self, ImportMachinesRequest, ImportMachinesResponse, MachineAnswer, WaitingUsers,
@@ -32,7 +31,6 @@ impl Service {
         request: ImportMachinesRequest,
     ) -> Result<ImportMachinesResponse, ServiceError> {
         self.authorize(caller, Operation::EscrowMany)?;
-        self.require_level(FeatureLevel::BULK)?;
         let messages = request.machines;
         wire::check_count("machines", messages.len(), MACHINES_PER_ENTRY_MAX)?;
         let (mut machines, mut labels) = (Vec::new(), Vec::new());
@@ -41,9 +39,6 @@ impl Service {
         for message in messages {
             let (serial, unit, noted) =
                 (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes));
-            if noted.overrules {
-                self.require_level(FeatureLevel::VERSION_0_2)?;
-            }
             refusals.push(match self.read_machine(message) {
                 Ok(mut machine) => {
                     let label =
@@ -80,12 +75,8 @@ impl Service {
         for (place, id) in places.into_iter().zip(ids) {
             machines[place].machine = id;
         }
-        let command = caller.import_command(match self.has_assignments() {
-            true => {
-                Action::Filing(Filing::ImportMachines(machines.into_iter().zip(notes).collect()), Vec::new())
-            }
-            false => Action::ImportMachines(machines),
-        });
+        let filing = Filing::ImportMachines(machines.into_iter().zip(notes).collect());
+        let command = caller.import_command(Action::Filing(filing, Vec::new()));
         let Committed { position, reply, denial } = self.commit(&command).await?;
         let outcomes = match reply {
             Reply::MachinesImported(outcomes) if outcomes.len() == count => outcomes,
@@ -119,10 +110,9 @@ impl Service {
     }
 
     fn read_machine(&self, message: proto::ImportedMachine) -> Result<ImportedMachine, NodeError> {
-        let mut machine = machine(message)?;
+        let machine = machine(message)?;
         // Only checked here: apply finds out which machine the name means.
         self.resolve_machine(&machine.machine, &machine.description.domain)?;
-        machine.users = self.storable_users(machine.users)?;
         Ok(machine)
     }
 }

@@ -5,8 +5,7 @@ use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::access::names::{resolve, sealed_for, speaks_for, with_domain};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
-use strongroom_values::ids::{Invalid, MachineId, UserName};
+use strongroom_values::ids::MachineId;
 
 use super::authz::Caller;
 use super::{Service, ServiceError};
@@ -24,10 +23,6 @@ impl Service {
             return Ok(name.clone());
         }
         name.check_is_one()?;
-        self.check_is_readable(name)?;
-        if lookup::feature_level(&view)? < FeatureLevel::MACHINES {
-            return Ok(name.clone());
-        }
         Ok(sealed_for(&view, name, domain)?)
     }
 
@@ -43,7 +38,6 @@ impl Service {
         name: &str,
     ) -> Result<MachineId, ServiceError> {
         let name = MachineId::called(name)?;
-        self.check_is_readable(&name)?;
         let view = self.node.view()?;
         Ok(resolve(&members.over(&view), &name, "").map_err(NodeError::from)?.id())
     }
@@ -54,16 +48,6 @@ impl Service {
         let id = self.known_machine(name)?;
         let whole = with_domain(&self.node.view()?, &id).map_err(NodeError::from)?;
         Ok([name.to_owned(), id.into()].into_iter().chain(whole.map(String::from)).collect())
-    }
-
-    /// Refuses a name that members of an older release could not read.
-    fn check_is_readable(&self, name: &MachineId) -> Result<(), Invalid> {
-        let expected = "Until every node is upgraded, a computer's name can contain only the letters A to Z \
-             (no accents or umlauts), digits, dots, hyphens and underscores. Finish the upgrade first: \
-             `strongroom status` shows what is left.";
-        let is_readable =
-            name.is_plain() || self.node.feature_level().is_ok_and(|level| level >= FeatureLevel::MACHINES);
-        if is_readable { Ok(()) } else { Err(Invalid::new("machine", expected)) }
     }
 
     /// Refuses an agent that acts for a machine other than its own.
@@ -85,18 +69,5 @@ impl Service {
             "an agent can act only for its own computer. Check the computer name and the certificate \
              that it uses",
         ))
-    }
-
-    /// `user`, if every member can read the name: older releases accept no spaces in it.
-    pub(super) fn storable_user(&self, user: Option<UserName>) -> Result<Option<UserName>, NodeError> {
-        match user {
-            Some(user) if user.has_space() && self.node.feature_level()? < FeatureLevel::NAMES => Ok(None),
-            user => Ok(user),
-        }
-    }
-
-    /// As [`Service::storable_user`], for many.
-    pub(super) fn storable_users(&self, users: Vec<UserName>) -> Result<Vec<UserName>, NodeError> {
-        users.into_iter().filter_map(|user| self.storable_user(Some(user)).transpose()).collect()
     }
 }

@@ -7,7 +7,6 @@ use strongroom_domain::latest;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{
     self as proto, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest,
@@ -54,15 +53,6 @@ impl Service {
         self.authorize(caller, Operation::SetPolicy)?;
         let SetPolicyRequest { request_id, policy, replaces } = request;
         let policy = latest::Policy::from_json(&policy)?;
-        latest::Policy::required_level(&policy.to_json())
-            .map_or(Ok(()), |level| self.require_level(level))?;
-        if !policy.domains.is_empty() {
-            // An older leader would accept the policy, but older members could not read it.
-            self.require_level(FeatureLevel::NAMES)?;
-        }
-        if !policy.is_released() {
-            self.require_level(FeatureLevel::VERSION_0_2)?;
-        }
         let action = Action::SetPolicy(SetPolicy { policy: policy.to_json(), replaces });
         let command = caller.command(wire::request_id(&request_id)?, action);
         match self.commit(&command).await?.reply {
@@ -80,7 +70,7 @@ impl Service {
         caller: &Caller,
         request: ListApprovalsRequest,
     ) -> Result<ListApprovalsResponse, ServiceError> {
-        let members = self.authorize_within(caller, self.unless_root(caller, Operation::Approve)?)?;
+        let members = self.authorize_within(caller, self.unless_root(caller, Operation::Approve))?;
         let freshness = self.fresh(request.consistency).await?;
         let node = self.node.clone();
         let read = move || {
@@ -104,7 +94,7 @@ impl Service {
         caller: &Caller,
         request: DecideApprovalRequest,
     ) -> Result<DecideApprovalResponse, ServiceError> {
-        let denied = self.authorize_or_deny(caller, self.unless_root(caller, Operation::Approve)?)?;
+        let denied = self.authorize_or_deny(caller, self.unless_root(caller, Operation::Approve))?;
         let parsed = decision(&request);
         if let Some(denied) = denied {
             if let Ok((request, decide)) = parsed {

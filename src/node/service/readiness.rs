@@ -26,6 +26,8 @@ pub(crate) enum CannotReveal {
          status` to see why"
     )]
     Removed,
+    #[error("this node waits for the upgrade of the other nodes. Use one of them")]
+    Upgrading,
     #[error(
         "this node is quarantined, because its data may be damaged. Use another node while this one \
          repairs itself, and check its disk and memory"
@@ -75,6 +77,7 @@ impl Service {
         if self.is_draining() {
             return Err(CannotReveal::Stopping);
         }
+        self.node.waiting().check_serves().map_err(|_| CannotReveal::Upgrading)?;
         self.refuse_if_removed().map_err(|_| CannotReveal::Removed)?;
         self.node.running().map_err(|_| CannotReveal::Stopping)?;
         self.refuse_in_quarantine().map_err(|_| CannotReveal::Quarantined)?;

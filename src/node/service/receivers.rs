@@ -4,7 +4,6 @@ use futures_util::stream;
 use strongroom_domain::audit::notify::NotifyAction;
 use strongroom_domain::command::Action;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{
     ForgetReceiverRequest, ForgottenReceiver, ReceiverTests, TestReceiversRequest,
 };
@@ -42,7 +41,6 @@ impl Service {
         request: ForgetReceiverRequest,
     ) -> Result<ForgottenReceiver, ServiceError> {
         self.authorize(caller, Operation::ManageReceivers)?;
-        self.require_level(FeatureLevel::VERSION_0_2)?;
         let action = Action::Notify(NotifyAction::Forget(request.name.clone()));
         let committed = self.commit(&caller.command(wire::request_id(&request.request_id)?, action)).await?;
         self.node.wait_applied(committed.position.index).await?;

@@ -137,7 +137,6 @@ impl Service {
             (RelayRequest { by, source_address, question: Some(question) }, self.node.member_client(node)?);
         match timeout(RELAY_TIMEOUT, client.relay(request)).await.ok()? {
             Ok(response) => response.into_inner().answer,
-            // A node of an older release does not know the call.
             Err(status) => {
                 tracing::debug!(
                     node,

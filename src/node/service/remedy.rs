@@ -41,6 +41,7 @@ pub(super) enum Remedy {
     Backup(NodeId),
     Clock(NodeId),
     Custody,
+    CutOver,
     Directory(NodeId),
     DirectoryImport,
     Drill,
@@ -365,6 +366,11 @@ impl Remedy {
                     "strongroom restore --dry-run",
                 ),
             ],
+            Self::CutOver => vec![step(
+                "Install this version on each node that still has an earlier one, and start each node that is \
+                 stopped",
+                RESTART,
+            )],
             Self::Upgrade => vec![step(
                 "Install the same version on every node, and remove upgrade.hold_feature_level from \
                  node.toml if it is set. Restart one node at a time, and only while all others are \

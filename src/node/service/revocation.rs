@@ -7,7 +7,6 @@ use std::time::Duration;
 use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord};
 use strongroom_domain::apply::check_list_fits;
 use strongroom_domain::command::Reply;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{ForeignAuthority, RevocationList, TrustAnchors};
 use strongroom_util::mutex::lock;
 use strongroom_values::certificates::ListHeading;
@@ -204,12 +203,6 @@ impl Service {
             None => is_needed.then_some(0),
         };
         let Some(next) = next else { return Ok(None) };
-        if self.node.feature_level()? < FeatureLevel::VERSION_0_2 {
-            return Ok(Some(format!(
-                "the cluster is not fully upgraded (its feature level is below {})",
-                FeatureLevel::VERSION_0_2
-            )));
-        }
         if let Err(refusal) = check_list_fits(&records, heading) {
             return Ok(Some(refusal.message()));
         }

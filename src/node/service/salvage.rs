@@ -14,7 +14,6 @@ use strongroom_domain::keys::{KeyHistory, KeyRecord};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::salvage_answer::Answer;
 use strongroom_protocol::proto::{
     self, ChangeAnswer, ChangeOutcome, SalvageAnswer, SalvageChangesRequest, SalvageChangesResponse,
@@ -79,7 +78,6 @@ impl Service {
     ) -> Result<SalvageChangesResponse, ServiceError> {
         let SalvageChangesRequest { keyring, changes, apply } = request;
         self.authorize_salvage(caller, &keyring)?;
-        self.require_level(FeatureLevel::VERSION_0_3)?;
         wire::check_count("changes", changes.len(), CHANGES_PER_ENTRY_MAX)?;
         let changes =
             changes.iter().map(|change| LostChange::from_bytes(change)).collect::<Result<Vec<_>, _>>()?;
@@ -113,7 +111,6 @@ impl Service {
         _: SalvageKeyringRequest,
     ) -> Result<SalvageKeyringResponse, ServiceError> {
         self.check_is_node(caller)?;
-        self.require_level(FeatureLevel::VERSION_0_3)?;
         let keyring =
             self.node.read_briefly(|node| lookup::keyring(&node.view()?)?.ok_or(NodeError::NoCluster));
         Ok(SalvageKeyringResponse { age_file: keyring.await?.age_file })
@@ -157,7 +154,6 @@ impl Service {
     ) -> Result<SalvageResponse, ServiceError> {
         let SalvageRequest { keyring, keys } = request;
         self.authorize_salvage(caller, &keyring)?;
-        self.require_level(FeatureLevel::SALVAGE)?;
         // They become one entry. Their bytes fit too: a message is smaller than an entry may be.
         wire::check_count("keys", keys.len(), SALVAGED_PER_ENTRY_MAX)?;
         let keys: Arc<Vec<_>> = Arc::new(keys.into_iter().map(DiskKey::try_from).collect());

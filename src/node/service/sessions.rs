@@ -15,7 +15,6 @@ use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
 use strongroom_protocol::tls::PathSerials;
 use strongroom_util::mutex::lock;
@@ -165,15 +164,14 @@ impl Service {
         let plain = SignInTicket(identity, generation, expires_at);
         let ticket = match (caller.source.profile(), &caller.certificate) {
             (Some(profile), _) => keyring.seal_token(&ProfileTicket(profile, generation, expires_at)),
-            // A member of an older release could not open it.
-            (None, Some(certificate)) if self.node.feature_level()? >= FeatureLevel::VERSION_0_3 => {
+            (None, Some(certificate)) => {
                 let serials = certificate.serials(&self.tls.trust()).ok_or_else(|| {
                     ServiceError::permission_denied("your client certificate is no longer valid")
                         .with_hint("ask the administrator of your CA for a new certificate")
                 })?;
                 keyring.seal_token(&CertificateTicket(plain, serials))
             }
-            (None, _) => keyring.seal_token(&plain),
+            (None, None) => keyring.seal_token(&plain),
         };
         let ticket = ticket.map_err(NodeError::from)?;
         Ok(SignInLinkResponse { url: format!("https://{address}/signin/link?t={ticket}"), expires_at_ms })
@@ -236,8 +234,6 @@ impl Service {
     }
 
     async fn commit_sign_out(&self, caller: &Caller, generation: u64) -> Result<(), Failure> {
-        // A leader of an older release could not decode the command.
-        self.require_level(FeatureLevel::SESSIONS).map_err(|error| Failure::excused(error.message()))?;
         let committed = self.node.propose(&caller.bulk_command(Action::SignOut(generation))).await?;
         let person = caller.identity.person();
         // Also after a refusal, as for a revoked profile: it is final, and would hold up the other sign-outs for ever.
@@ -280,7 +276,6 @@ mod tests {
     async fn a_sign_out_is_on_disk_from_before_its_proposal_until_it_is_committed() {
         let fixture = Fixture::new(3);
         let [first, second, third] = fixture.three().await;
-        until("the level is raised", || first.node.feature_level().unwrap() >= FeatureLevel::SESSIONS).await;
         let file = fixture.config(1).data_dir.join(WAITING_FILE);
         let identity: Identity = "spiffe://test/helpdesk/ada".parse().unwrap();
         let caller = Caller::checked(identity, Source::new(1, "192.0.2.7"));

@@ -60,7 +60,7 @@ pub(crate) fn summary(config: &Config, directory: Option<&DirectorySettings>) ->
     }
 }
 
-/// The summary of each node that has answered. A release before 0.3.0 sends none.
+/// The summary of each node that has answered.
 pub(super) fn summaries(answers: &[Option<DescribeResponse>]) -> Vec<(NodeId, &SettingsSummary)> {
     let answers = answers.iter().flatten();
     answers.filter_map(|answer| Some((answer.status.as_ref()?.id, answer.settings.as_ref()?))).collect()

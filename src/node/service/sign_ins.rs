@@ -67,10 +67,6 @@ impl Queue {
 impl Service {
     /// Has the sign-in of `caller` audited, and returns at once.
     pub fn note_sign_in(&self, caller: Caller, way: SignInWay, roles: Vec<Role>) {
-        // A leader of an older release could not decode the command.
-        if !self.has_assignments() {
-            return;
-        }
         // Without the profile, or revoking it would keep a sign-in that still waits out of the trail.
         let caller = Caller { source: caller.source.without_rights(), ..caller };
         let address = caller.source.address.as_str();

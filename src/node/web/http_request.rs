@@ -159,11 +159,8 @@ impl HttpRequest {
         {
             mark.set();
         }
-        let service = &self.web.service;
         let certificate = self.connection.certificate.as_ref().filter(|own| own.identity == *identity);
-        let sign_in =
-            self.sign_in.get().filter(|sign_in| service.has_assignments() || !sign_in.scopes.is_empty());
-        let credential = match (self.credential.get(), sign_in) {
+        let credential = match (self.credential.get(), self.sign_in.get()) {
             (Some(credential), _) => credential.clone(),
             (None, Some(SignIn { subject, scopes, .. })) => Credential::Account {
                 subject: subject.clone(),

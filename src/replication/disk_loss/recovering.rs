@@ -160,7 +160,7 @@ impl Replica {
         // and has read the latest values.
         self.disk_loss().voting_state.send_if_modified(|voting_state| {
             let takes_part = voting_state.votes() && self.participation().exclusion().is_none();
-            self.raft().runtime_config().elect(takes_part && is_allowed());
+            self.raft().runtime_config().elect(takes_part && self.participation().may_lead() && is_allowed());
             false
         });
     }

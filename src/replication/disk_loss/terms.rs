@@ -24,7 +24,7 @@ use crate::types::{Raft, Vote};
 use strongroom_protocol::clock::now;
 
 /// No node has this id.
-const NOBODY: NodeId = 0;
+pub(crate) const NOBODY: NodeId = 0;
 /// 2026-01-01 in milliseconds since the Unix epoch. Terms from the clock count the seconds since then.
 const TERM_EPOCH_MS: u64 = 1_767_225_600_000;
 

@@ -35,14 +35,26 @@ pub fn transfer_limit(bytes: u64) -> Duration {
 /// [`PeerError::Transfer`] if the peer refuses, stalls or ends the transfer early. [`ReplicaError::Store`] if
 /// the length or the hash does not match the header, or the disk is full.
 pub async fn fetch(
-    mut peer: PeerClient,
+    peer: PeerClient,
     snapshots: &Snapshots,
     min_index: u64,
+) -> Result<SnapshotFile, ReplicaError> {
+    fetch_as(peer, snapshots, FetchSnapshotRequest { min_index, ..FetchSnapshotRequest::default() }).await
+}
+
+/// As [`fetch`], for the snapshot that `request` names.
+///
+/// # Errors
+/// As [`fetch`].
+pub async fn fetch_as(
+    mut peer: PeerClient,
+    snapshots: &Snapshots,
+    request: FetchSnapshotRequest,
 ) -> Result<SnapshotFile, ReplicaError> {
     let failed = |why: String| ReplicaError::from(PeerError::Transfer(why));
     let stalled =
         |limit: Duration| failed(format!("the other node sent nothing for {} seconds", limit.as_secs()));
-    let asked = timeout(HEADER_TIMEOUT, peer.fetch_snapshot(FetchSnapshotRequest { min_index })).await;
+    let asked = timeout(HEADER_TIMEOUT, peer.fetch_snapshot(request)).await;
     let asked = asked.map_err(|_| stalled(HEADER_TIMEOUT))?;
     let mut chunks =
         asked.map_err(|status| failed(strongroom_protocol::proto::status_text(&status)))?.into_inner();

@@ -432,6 +432,10 @@ mod tests {
     struct IsClone(bool);
 
     impl Participation for IsClone {
+        fn may_lead(&self) -> bool {
+            true
+        }
+
         fn exclusion(&self) -> Option<String> {
             None
         }

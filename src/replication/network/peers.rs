@@ -33,7 +33,9 @@ use crate::types::Member;
 pub const CLUSTER_HEADER: &str = "strongroom-cluster";
 /// Header with the data directory that a call is meant for. A node with another one refuses the call. Without
 /// this header, a node only describes itself.
-pub const STORAGE_HEADER: &str = "strongroom-storage";
+///
+/// Releases whose log holds commands have another name for it. So their nodes and ours exchange nothing but descriptions.
+pub const STORAGE_HEADER: &str = "strongroom-replica";
 /// Header with the [`process`] that calls.
 pub const PROCESS_HEADER: &str = "strongroom-process";
 

@@ -22,6 +22,7 @@ use strongroom_duties::Duties;
 use strongroom_protocol::tls::Tls;
 use strongroom_store::directory::DataDir;
 use strongroom_store::quarantine::Quarantine;
+use strongroom_store::snapshot::SnapshotFile;
 use strongroom_util::metrics::Counter;
 use strongroom_util::opaque::OpaqueArc;
 use strongroom_util::task::spawn;
@@ -32,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::members::{LEADER_LOST_ELECTIONS, member_client};
 use crate::disk_loss::DiskLoss;
+use crate::disk_loss::terms::{NOBODY, move_to_term};
 use crate::error::fatal;
 use crate::network::Network;
 use crate::network::contacts::Contacts;
@@ -40,7 +42,8 @@ use crate::network::round_trips::RoundTrips;
 use crate::quorum::QuorumClock;
 use crate::sequencer::Sequencer;
 use crate::storage::Storage;
-use crate::types::{Raft, TypeConfig};
+use crate::storage::state_machine::snapshot_of;
+use crate::types::{Raft, TypeConfig, Vote};
 use crate::{ReplicaError, ReplicaOptions};
 
 /// Interval between two checks whether a stopped replica is released.
@@ -50,6 +53,9 @@ const RELEASE_POLL: Duration = Duration::from_millis(5);
 pub trait Participation: Send + Sync {
     /// Why the node must neither follow nor lead now, if it must not.
     fn exclusion(&self) -> Option<String>;
+
+    /// Whether its state may become the cluster's. If not, it votes and follows, but stands for no election.
+    fn may_lead(&self) -> bool;
 
     /// Whether it has found that another process runs on a copy of its data.
     fn is_clone(&self) -> bool;
@@ -106,7 +112,9 @@ impl Replica {
         let config = openraft::Config {
             enable_tick: participation.exclusion().is_none(),
             // A recovering or quarantined node must not stand for election as soon as it starts.
-            enable_elect: disk_loss.voting_state().votes() && storage.quarantine.current().is_none(),
+            enable_elect: disk_loss.voting_state().votes()
+                && storage.quarantine.current().is_none()
+                && participation.may_lead(),
             // The log is purged in small steps instead: see `log_trimming`.
             max_in_snapshot_log_to_keep: u64::MAX,
             ..options.consensus(&tls.identity().cluster)?
@@ -243,6 +251,25 @@ impl Replica {
 
     pub(crate) fn participation(&self) -> &dyn Participation {
         &*self.core.participation
+    }
+
+    /// Replaces the state by a later snapshot that no leader has sent. The caller must know that it is committed, and that
+    /// no node has another state at its position.
+    ///
+    /// # Errors
+    /// [`ReplicaError::Fatal`] if it cannot be installed.
+    pub async fn install_own(&self, file: SnapshotFile) -> Result<(), ReplicaError> {
+        let own =
+            self.core.raft.with_raft_state(|state| state.vote_ref().leader_id.term).await.map_err(fatal)?;
+        let term = file.position().map_or(0, |position| position.term).max(own + 1);
+        // openraft takes a snapshot only from a leader. That term is left at once, so nobody waits for this one.
+        let leader = Vote::new_committed(term, NOBODY);
+        self.core
+            .raft
+            .install_full_snapshot(leader, snapshot_of(file).map_err(fatal)?)
+            .await
+            .map_err(fatal)?;
+        move_to_term(&self.core.raft, term + 1).await.map_err(fatal)
     }
 
     /// Stops openraft and every duty, and closes the storage.

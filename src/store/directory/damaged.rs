@@ -7,8 +7,8 @@ use std::path::Path;
 use uuid::Uuid;
 
 use super::{
-    DataDir, IDENTITY_FILE, LOCK_FILE, OWNER_FILE, Owner, holds_data, read_identity, read_owner,
-    write_identity,
+    DIRECTORY_FORMAT, DIRECTORY_FORMAT_OLDEST, DataDir, IDENTITY_FILE, LOCK_FILE, OWNER_FILE, Owner, Place,
+    holds_data, read_identity, read_owner, write_identity,
 };
 use crate::files::lock_file;
 use crate::{StoreError, is_of_the_disk};
@@ -39,7 +39,7 @@ impl DataDir {
         if let Err(TryLockError::WouldBlock) = lock.try_lock_shared() {
             return Err(StoreError::Locked(path.to_owned()));
         }
-        let directory = Self { path: path.to_owned(), storage: Uuid::nil(), lock };
+        let directory = Self { path: path.to_owned(), place: Place::find(path), storage: Uuid::nil(), lock };
         let has_folder =
             [directory.log(), directory.database(), directory.snapshots()].iter().any(|path| path.is_dir());
         if has_folder || holds_data(path) { Ok(directory) } else { Err(no_data()) }
@@ -74,17 +74,20 @@ impl DataDir {
         let path = self.path.clone();
         drop(self);
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-        Ok(Self { lock: lock_file(&path.join(LOCK_FILE), &path)?, path, storage })
+        let lock = lock_file(&path.join(LOCK_FILE), &path)?;
+        Ok(Self { place: Place::settle(&path)?, path, storage, lock })
     }
 
-    /// Writes the identity again if it is damaged or missing. A damaged owner is removed: the next start writes it.
-    pub(crate) fn repair_identity(&self) -> Result<(), StoreError> {
+    /// Writes the identity again if it is damaged or missing. `is_earlier` says that the data is of an earlier release. A
+    /// damaged owner is removed: the next start writes it.
+    pub(crate) fn repair_identity(&self, is_earlier: bool) -> Result<(), StoreError> {
         if read_owner(&self.path).is_err() {
             let owner = self.path.join(OWNER_FILE);
             fs::remove_file(&owner).map_err(StoreError::io("removing", &owner))?;
         }
         if !matches!(read_identity(&self.path), Ok(Some(_))) {
-            write_identity(&self.path, self.storage)?;
+            let format = if is_earlier { DIRECTORY_FORMAT_OLDEST } else { DIRECTORY_FORMAT };
+            write_identity(&self.path, self.storage, format)?;
         }
         Ok(())
     }

@@ -25,10 +25,12 @@
 //! <data>/quarantine.json  why the node has taken itself out of service (see `quarantine`)
 //! <data>/recovery.json  an unfinished restore from this data (see `recovery`)
 //! <data>/keyring.stand-in  a keyring, sealed to an identity that has replaced a lost one
+//! <data>/upgrade/       the new replica, during an upgrade from an earlier format (see `upgrade`)
 //! <data>/before-restore-N/  the data that a restore has replaced (see `aside`)
 //! ```
 
 mod damaged;
+pub mod upgrade;
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -39,6 +41,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{ClusterName, NodeId};
 use uuid::Uuid;
 
+use self::upgrade::Place;
 use super::files::{create_dir, lock_file, read_if_present, write_durably};
 use super::{StoreError, format};
 
@@ -96,6 +99,7 @@ pub struct Inspection {
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
+    place: Place,
     storage: Uuid,
     /// The lock ends with the process, even if it dies.
     lock: File,
@@ -124,13 +128,15 @@ impl DataDir {
         let lock = lock_file(&path.join(LOCK_FILE), &path)?;
         let storage = match read_identity(&path)? {
             // Before anything is written in the newer format.
-            Some(StorageIdentity { storage, records, .. }) if records < u32::from(format::VERSION) => {
-                write_identity(&path, storage)?
+            Some(StorageIdentity { storage, records, format: DIRECTORY_FORMAT })
+                if records < u32::from(format::VERSION) =>
+            {
+                write_identity(&path, storage, DIRECTORY_FORMAT)?
             }
             Some(identity) => identity.storage,
-            None => write_identity(&path, Uuid::new_v4())?,
+            None => write_identity(&path, Uuid::new_v4(), DIRECTORY_FORMAT)?,
         };
-        Ok(Self { path, storage, lock })
+        Ok(Self { place: Place::settle(&path)?, path, storage, lock })
     }
 
     /// Inspects the directory at `path` without opening or changing anything; `None` if there is none.
@@ -149,28 +155,8 @@ impl DataDir {
         }
         let storage = read_identity(path)?.map(|identity| identity.storage);
         let owner = read_owner(path)?;
-        let has_log = path.join(LOG_DIRECTORY).is_dir();
+        let has_log = Place::find(path).of(path, LOG_DIRECTORY).is_dir();
         Ok(Some(Inspection { storage, owner, has_log }))
-    }
-
-    /// Whether an earlier release has written the directory, and can still open it.
-    ///
-    /// # Errors
-    /// As [`DataDir::open_or_create`].
-    pub fn has_earlier_format(&self) -> Result<bool, StoreError> {
-        Ok(read_identity(&self.path)?.is_some_and(|identity| identity.format < DIRECTORY_FORMAT))
-    }
-
-    /// Notes that the directory has today's format, so that older releases refuse it before they have touched a file.
-    /// Durable when this returns.
-    ///
-    /// # Errors
-    /// As [`DataDir::open_or_create`].
-    pub fn raise_format(&self) -> Result<(), StoreError> {
-        if self.has_earlier_format()? {
-            write_identity(&self.path, self.storage)?;
-        }
-        Ok(())
     }
 
     /// Makes `owner` the owner of this directory for good, unless it has one.
@@ -196,22 +182,22 @@ impl DataDir {
 
     /// The folder of the Raft log.
     pub fn log(&self) -> PathBuf {
-        self.path.join(LOG_DIRECTORY)
+        self.place.of(&self.path, LOG_DIRECTORY)
     }
 
     /// The folder of the database. Its name on the disk is `base`.
     pub fn database(&self) -> PathBuf {
-        self.path.join("base")
+        self.place.of(&self.path, "base")
     }
 
     /// The folder of snapshots.
     pub fn snapshots(&self) -> PathBuf {
-        self.path.join("snapshots")
+        self.place.of(&self.path, "snapshots")
     }
 
     /// The folder of the snapshot that is about to replace the state.
     pub fn replacement(&self) -> PathBuf {
-        self.path.join("replacement")
+        self.place.of(&self.path, "replacement")
     }
 
     /// The folder of the journal.
@@ -226,7 +212,7 @@ impl DataDir {
 
     /// The saved census.
     pub fn census(&self) -> PathBuf {
-        self.path.join("census")
+        self.place.of(&self.path, "census")
     }
 
     /// The file that lists the members.
@@ -236,22 +222,22 @@ impl DataDir {
 
     /// The file of the [watermark](super::watermark). Its name on the disk is `promises`.
     pub fn watermark_file(&self) -> PathBuf {
-        self.path.join("promises")
+        self.place.of(&self.path, "promises")
     }
 
     /// The note that the node is recovering. Its name on the disk is `doubt.json`.
     pub fn recovering_note(&self) -> PathBuf {
-        self.path.join("doubt.json")
+        self.place.of(&self.path, "doubt.json")
     }
 
     /// The note that a leader has another history.
     pub fn other_history(&self) -> PathBuf {
-        self.path.join("other-history.json")
+        self.place.of(&self.path, "other-history.json")
     }
 
     /// The note that the node is quarantined.
     pub fn quarantine(&self) -> PathBuf {
-        self.path.join("quarantine.json")
+        self.place.of(&self.path, "quarantine.json")
     }
 
     /// The note with which release 0.2.0 has ended the node for good, when it met a restored cluster.
@@ -408,8 +394,8 @@ fn refuse_foreign(path: &Path) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn write_identity(path: &Path, storage: Uuid) -> Result<Uuid, StoreError> {
-    let identity = StorageIdentity { format: DIRECTORY_FORMAT, records: format::VERSION.into(), storage };
+fn write_identity(path: &Path, storage: Uuid, format: u32) -> Result<Uuid, StoreError> {
+    let identity = StorageIdentity { format, records: format::VERSION.into(), storage };
     DataDir::write_file(&path.join(IDENTITY_FILE), &identity)?;
     Ok(storage)
 }

@@ -1,4 +1,4 @@
-//! Replaces the log of a data directory by another, in one step.
+//! Writes a whole log, and replaces that of a data directory by it in one step.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use strongroom_values::ids::LogPosition;
 use super::{Log, LogOptions, StoredVote};
 use crate::StoreError;
 use crate::directory::DataDir;
-use crate::files::sync_dir;
+use crate::files::sync_parent;
 
 /// The content of a log that is still to be written.
 pub struct NewLog {
@@ -27,10 +27,15 @@ impl NewLog {
     /// Writes it to the new folder `aside`, and exchanges that with the log of `directory`, which nobody may write to.
     /// After a crash at any point one of the two is in use, whole. Durable when this returns; the old log is then in `aside`.
     pub async fn replace(self, directory: &DataDir, aside: &Path) -> Result<(), StoreError> {
-        self.write(&Log::open(aside, &LogOptions::default())?).await.map_err(StoreError::Log)?;
+        self.create(aside).await?;
         let exchanged = renameat_with(CWD, aside, CWD, directory.log(), RenameFlags::EXCHANGE);
-        let synced = exchanged.map_err(Into::into).and_then(|()| sync_dir(directory.path()));
+        let synced = exchanged.map_err(Into::into).and_then(|()| sync_parent(&directory.log()));
         synced.map_err(StoreError::io("replacing", &directory.log()))
+    }
+
+    /// Writes it to the new folder `path`. Durable when this returns.
+    pub async fn create(self, path: &Path) -> Result<(), StoreError> {
+        self.write(&Log::open(path, &LogOptions::default())?).await.map_err(StoreError::Log)
     }
 
     async fn write(self, log: &Log) -> std::io::Result<()> {

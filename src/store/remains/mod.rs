@@ -12,7 +12,6 @@
 mod fragments;
 mod repair;
 pub(super) mod sectors;
-mod snapshot;
 mod states;
 
 pub use self::fragments::{TakeRow, search_entry};

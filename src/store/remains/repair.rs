@@ -46,12 +46,14 @@ impl Repair {
         Ok(Self { directory })
     }
 
-    /// Replaces `log`, if it is damaged, by its entries from `state` up to `last`. Blocks, in a process that does nothing else.
+    /// Replaces `log`, if it is damaged, by its entries from `state` up to `last`. `is_earlier` says that the data is of an
+    /// earlier release. Blocks, in a process that does nothing else.
     pub async fn finish(
         self,
         log: ScannedLog,
         state: &WholeState,
         last: Option<LogPosition>,
+        is_earlier: bool,
     ) -> Result<(), StoreError> {
         let Self { directory } = self;
         if log.is_damaged() {
@@ -73,7 +75,7 @@ impl Repair {
                 NewLog { vote: log.vote.max(Some(least)), purged, entries, committed: index(log.committed) };
             new.replace(&directory, &free_path(&directory)).await?;
         }
-        directory.repair_identity()
+        directory.repair_identity(is_earlier)
     }
 }
 

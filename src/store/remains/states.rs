@@ -74,6 +74,11 @@ impl States {
         other_databases.extend(list(directory.database(), &|name| name.starts_with(DAMAGED)));
         let snapshots = list(directory.snapshots(), &|name| running.is_none() && name.ends_with(".snapshot"));
         let mut damaged_snapshots = list(directory.snapshots(), &|name| name.ends_with(".damaged"));
+        let proposals = directory.proposals().unwrap_or_default().into_iter();
+        let proposals = Vec::from_iter(
+            proposals
+                .flat_map(|folder| list(folder, &|name| running.is_none() && name.ends_with(".snapshot"))),
+        );
         let mut note = |path: &Path, error: StoreError| {
             let why = match error {
                 StoreError::Snapshot { reason, .. } | StoreError::Damaged(reason) => reason,
@@ -107,6 +112,16 @@ impl States {
                 }
             }
             other_databases.push(path);
+        }
+        // In an upgrade, a node that has lagged may hold the data of another.
+        for path in proposals {
+            match SnapshotFile::open(&path).and_then(|file| WholeState::of_snapshot(Some(&file))) {
+                Ok(state) => others.push(state),
+                Err(error) => {
+                    note(&path, error);
+                    damaged_snapshots.push(path);
+                }
+            }
         }
         for path in snapshots.into_iter().rev() {
             let newest = own.iter().map(|(state, _)| state.applied.position).max().flatten();

@@ -16,6 +16,7 @@
 //! directory fsynced. Only then is an older one removed, and only then may the log be purged. A process that
 //! has a file open can still read it after its removal.
 
+mod changed;
 mod file;
 mod receive;
 mod replace;

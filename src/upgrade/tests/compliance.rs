@@ -1,5 +1,6 @@
 //! Golden vectors of compliance: what was once written must keep decoding, from the first tagged release on.
 
+use super::logged;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::command::{
@@ -19,7 +20,6 @@ use strongroom_domain::machines::reported::{
     Code, ComplianceChange, ComplianceRecord, DeviceError, DevicePolicy, HistoryIndex, LastContact,
     LastReport, MachineReport, Moment, ReportTime, VolumeReport,
 };
-use strongroom_domain::testing::logged;
 use strongroom_values::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
 use strongroom_values::inventory::{Description, ImportedMachine};
 use strongroom_values::refusal::Refusal;
@@ -54,10 +54,7 @@ pub(super) const PINNED: [&str; 18] = [
 ];
 
 fn command(action: Action) -> StoredCommand<'static> {
-    logged(Box::leak(Box::new(Command {
-        by: "spiffe://acme/importer/imp".parse().unwrap(),
-        ..typed(action)
-    })))
+    logged(&Command { by: "spiffe://acme/importer/imp".parse().unwrap(), ..typed(action) })
 }
 
 fn officer() -> Identity {

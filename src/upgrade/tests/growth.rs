@@ -23,7 +23,7 @@ fn credentials_keep_decoding() {
     ] {
         let mut command = typed(Action::SignOut(1));
         command.source.credential = credential;
-        check(name, &command.stored(FeatureLevel::VERSION_0_3));
+        check(name, &command.stored());
     }
 }
 

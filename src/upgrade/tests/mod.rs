@@ -2,16 +2,19 @@
 //! reason.
 
 mod access;
+mod agreement;
 mod compliance;
 mod corrections;
+mod directory;
 mod growth;
 mod invitations;
+mod levels;
 mod lineage;
-mod log;
 mod notify;
 mod recipients;
 mod retention;
 mod revocation;
+mod tail;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -38,13 +41,13 @@ use strongroom_domain::command::{
     Reveal, Revealed, ReviewedMachine, SalvageOutcome, SalvagedKey, SetPolicy, UploadOutcome,
 };
 use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
-use strongroom_domain::latest::StoredCommand;
+use strongroom_domain::latest::{self, StoredCommand};
 use strongroom_domain::machines::reported::Merged;
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::{Row, Table};
-use strongroom_domain::testing::logged;
+
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{
     ClusterId, EnrolmentKeyId, Identity, Invalid, JournalPlace, KeyId, LogPosition, MachineId, RequestId,
@@ -109,7 +112,13 @@ fn sealed() -> Sealed {
 }
 
 fn command(action: Action) -> StoredCommand<'static> {
-    logged(Box::leak(Box::new(typed(action))))
+    logged(&typed(action))
+}
+
+/// `command` as a log up to level 12 has it, with its credential as text.
+fn logged(command: &Command) -> StoredCommand<'static> {
+    let source = latest::Source::new(command.source.node, command.source.to_released().address);
+    Box::leak(Box::new(Command { source, ..command.clone() })).stored()
 }
 
 /// A log record with these commands, as releases up to 0.4.0 wrote it.

@@ -69,12 +69,17 @@ impl Identity {
         match (role, name.split_once('/')) {
             (Role::SelfService, Some((domain, user))) => {
                 for part in [domain, user] {
-                    check_personal_name(part)
-                        .map_err(|expected| Invalid::new("name", format!("DOMAIN/NAME, each {expected}")))?;
+                    check_personal_name(part).map_err(|expected| {
+                        let whole = "a domain and an account name, such as CORP/jane.smith";
+                        Invalid::new("name", format!("{whole}. Each part must be {expected}"))
+                    })?;
                 }
             }
             (Role::SelfService, None) => {
-                return Err(Invalid::new("name", "DOMAIN/NAME: the end user, as machines record that user"));
+                return Err(Invalid::new(
+                    "name",
+                    "the name of a self-service user with its domain, as in CORP/jane",
+                ));
             }
             (Role::Agent | Role::Importer | Role::Node, _) => {
                 check_name(name, NAME_MAX_BYTES).map_err(|expected| Invalid::new("name", expected))?;
@@ -94,7 +99,9 @@ impl Identity {
     /// [`Invalid`] if it is empty.
     pub fn typed_name(text: &str) -> Result<String, Invalid> {
         let name = Some(text.trim().replace('\\', "/")).filter(|name| !name.is_empty());
-        name.ok_or_else(|| Invalid::new("name", "the name of an account"))
+        name.ok_or_else(|| {
+            Invalid::new("name", "The name is empty. Give the name of an account, such as jane.")
+        })
     }
 
     /// The name of a person, with an underscore in place of each character that an identity cannot have.
@@ -172,7 +179,10 @@ fn check_personal_name(text: &str) -> Result<(), String> {
     if is_well_formed {
         return Ok(());
     }
-    Err(format!("1 to {NAME_MAX_BYTES} bytes of letters, digits, dots, hyphens, underscores or apostrophes"))
+    Err(format!(
+        "an account name such as jane.smith: 1 to {NAME_MAX_BYTES} bytes, with only letters, digits, dots, \
+         hyphens, underscores and apostrophes (no spaces or @)"
+    ))
 }
 
 impl fmt::Display for Identity {
@@ -196,7 +206,12 @@ impl<'de> Deserialize<'de> for Identity {
 impl FromStr for Identity {
     type Err = Invalid;
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let shape = || Invalid::new("identity", "spiffe://<cluster>/<role>/<name>");
+        let shape = || {
+            Invalid::new(
+                "identity",
+                "an identity in the form spiffe://CLUSTER/ROLE/NAME, such as spiffe://acme/officer/jane",
+            )
+        };
         let mut parts = text.strip_prefix("spiffe://").ok_or_else(shape)?.splitn(3, '/');
         let (Some(cluster), Some(role), Some(name)) = (parts.next(), parts.next(), parts.next()) else {
             return Err(shape());

@@ -67,7 +67,10 @@ string_id!(
             return Ok(());
         }
         let symbols = "!@#$%^&'(){}~";
-        Err(format!("1 to {MACHINE_ID_MAX_BYTES} letters, digits, dots, hyphens, underscores or {symbols}"))
+        Err(format!(
+            "1 to {MACHINE_ID_MAX_BYTES} letters, digits, dots, hyphens, underscores or the symbols \
+             {symbols} (no spaces, slashes or commas), as in PC-0142"
+        ))
     }
 );
 
@@ -108,7 +111,10 @@ impl MachineId {
         // A short domain with digits in it cannot be told from the rest of a name.
         let whole = Some(machine.in_domain(domain)).filter(|whole| whole.parts().1 == domain);
         whole.ok_or_else(|| {
-            Invalid::new("machine", "a name with the whole domain behind it: PC-1.corp1.example")
+            Invalid::new(
+                "machine",
+                "The computer's name needs its full DNS domain, as in PC-1.corp1.example.",
+            )
         })
     }
 
@@ -146,7 +152,8 @@ impl MachineId {
         if !is_known && ![('0', 0), ('f', 8), ('x', 4)].into_iter().any(is_blank) {
             return Ok(());
         }
-        let expected = "an id that no other machine has: boards without a serial number report this one";
+        let expected = "This is a placeholder that many computers report instead of a serial number. Use the \
+             computer's host name.";
         Err(Invalid::new("machine", expected))
     }
 }
@@ -161,7 +168,10 @@ string_id!(
         if well_formed {
             return Ok(());
         }
-        Err(format!("1 to {VOLUME_ID_MAX_BYTES} printable ASCII characters without spaces"))
+        Err(format!(
+            "a volume such as C: or /dev/sda3, in 1 to {VOLUME_ID_MAX_BYTES} characters without spaces, \
+             accents or umlauts"
+        ))
     }
 );
 

@@ -14,10 +14,10 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::digest::Canonical;
+use super::json;
 use super::sealed::Fingerprint;
 use super::secrets::{SecretKind, check_is_none};
 use super::typed::{composed, hex_digit, is_separator};
-use super::{json, wording};
 
 /// Longest cluster name or identity name, in bytes: a SPIFFE trust domain has at most 255, a label 63.
 pub const NAME_MAX_BYTES: usize = 63;
@@ -51,15 +51,13 @@ impl Invalid {
     pub fn problem(&self) -> String {
         let expected = json::plain(self.clone()).expected;
         if expected.ends_with('.') {
-            return expected;
-        }
-        match wording::displayed(&expected) {
-            words if words.ends_with('.') => words.into(),
-            _ => format!("The value is not valid. Expected {expected}."),
+            expected
+        } else {
+            format!("The value is not valid. Expected {expected}.")
         }
     }
 
-    /// The text that is stored and hashed. Use it instead of `Display` for anything that `apply` may see.
+    /// The short form, for audit records and for the error of a deserialiser, which [`json::plain`] reads.
     pub fn stored(&self) -> String {
         format!("{}: {}", self.field, self.expected)
     }
@@ -190,7 +188,10 @@ fn check_name(text: &str, max: usize) -> Result<(), String> {
     if well_formed {
         Ok(())
     } else {
-        Err(format!("1 to {max} letters, digits, dots, hyphens or underscores"))
+        Err(format!(
+            "1 to {max} characters: only the letters A to Z (in either case), digits, dots, hyphens and \
+             underscores. Use a name without spaces, accents or umlauts, such as BUERO-1 for BÜRO 1"
+        ))
     }
 }
 
@@ -206,7 +207,10 @@ string_id!(
         if well_formed {
             return Ok(());
         }
-        Err(format!("1 to {NAME_MAX_BYTES} lower-case letters, digits, dots, hyphens or underscores"))
+        Err(format!(
+            "1 to {NAME_MAX_BYTES} characters: only the lower-case letters a to z, digits, dots, hyphens \
+             and underscores, as in acme-prod"
+        ))
     }
 );
 
@@ -295,8 +299,13 @@ impl FromStr for KeyId {
             let digits: Option<String> = letters.map(hex_digit).collect();
             digits.and_then(|digits| Uuid::try_parse(&digits).ok())
         });
-        id.map(Self)
-            .ok_or_else(|| Invalid::new("key_id", "a UUID: 32 hexadecimal digits in groups of 8-4-4-4-12"))
+        id.map(Self).ok_or_else(|| {
+            Invalid::new(
+                "key_id",
+                "a UUID: the whole ID of 32 characters (0-9 and A-F), in groups of 8-4-4-4-12 with hyphens \
+                 between them",
+            )
+        })
     }
 }
 

@@ -161,11 +161,11 @@ fn is_sid(text: &str) -> bool {
 }
 
 fn not_a_user() -> Invalid {
-    let bound = format!("each part 1 to {USER_PART_MAX_BYTES} bytes");
-    Invalid::new(
-        "user",
-        format!(r"DOMAIN\NAME (in quotes for a shell), NAME@DOMAIN or .\NAME for a local user, {bound}"),
-    )
+    let problem = format!(
+        "This is not a complete user name. Use CORP\\jane (in quotes in a shell), jane@corp.example, or .\\jane for a \
+         local user. Each part has at most {USER_PART_MAX_BYTES} bytes."
+    );
+    Invalid::new("user", problem)
 }
 
 impl FromStr for UserName {

@@ -173,7 +173,10 @@ pub fn check_is_none(field: &str, text: &str) -> Result<(), Invalid> {
     if kind_of(&Secret::from(text.to_owned())).is_none() && !SecretKind::ALL.into_iter().any(has) {
         return Ok(());
     }
-    Err(Invalid::new(field, "no recovery key in it: that is kept in the secret alone"))
+    Err(Invalid::new(
+        field,
+        "The text contains a recovery key, and this field is not encrypted. Remove the key from it.",
+    ))
 }
 
 /// The number of dashes in a key of this kind, as systems print it.

@@ -17,7 +17,13 @@ pub const TPM_OWNER_MAX_BYTES: usize = 64;
 /// characters are not: nobody can read them to a user, and a terminal obeys them.
 pub(super) fn canonical(text: &str) -> Result<Secret, Invalid> {
     if text.len() > GENERIC_MAX_BYTES {
-        return Err(Invalid::new(FIELD, format!("at most {GENERIC_MAX_BYTES} bytes, not {}", text.len())));
+        return Err(Invalid::new(
+            FIELD,
+            format!(
+                "The value is too long: it has {} bytes. Shorten it to at most {GENERIC_MAX_BYTES} bytes.",
+                text.len()
+            ),
+        ));
     }
     let forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
     if let Some(position) = text.chars().position(forbidden) {

@@ -84,7 +84,12 @@ impl FromStr for SecretKind {
 /// [`Invalid`] for the field `secret`. It names the group and the character at fault (both from 1), never
 /// their content.
 pub fn canonical(kind: SecretKind, input: &Secret) -> Result<Secret, Invalid> {
-    let text = input.expose_text().ok_or_else(|| Invalid::new(FIELD, "UTF-8 text"))?;
+    let text = input.expose_text().ok_or_else(|| {
+        Invalid::new(
+            FIELD,
+            "The value is not UTF-8 text. Save or export it with the encoding UTF-8, and try again.",
+        )
+    })?;
     let text = text.trim_end_matches(['\r', '\n']);
     if text.is_empty() {
         return Err(Invalid::new(FIELD, "The secret is empty. Provide the recovery key."));

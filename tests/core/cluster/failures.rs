@@ -7,7 +7,7 @@ use std::time::Duration;
 use strongroom_client::ClientError;
 use strongroom_trail::ChainHead;
 
-use crate::common::steps::{done, escrow, ids, peer, repeat, wait_for_feature_level};
+use crate::common::steps::{done, escrow, ids, peer, repeat};
 use crate::common::*;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +60,6 @@ async fn a_lone_survivor_acknowledges_no_key_but_reveals_one_that_is_audited_lat
 #[tokio::test(flavor = "multi_thread")]
 async fn one_command_replaces_a_dead_node_and_the_new_one_reveals_every_key() {
     let mut test = three_of(4, "").await;
-    wait_for_feature_level(&test, &ALL).await;
     let acknowledged = escrow(&test, &ALL, 1, 3).await;
     test.cluster.kill(3).await.expect("killed");
 
@@ -81,7 +80,6 @@ async fn a_backup_restores_every_key_after_all_disks_are_lost() {
         done(&run(command, ""))
     };
     let mut test = three_nodes().await;
-    wait_for_feature_level(&test, &ALL).await;
     let acknowledged = escrow(&test, &ALL, 1, 3).await;
     operator(&test, "backup create saved");
     for node in ALL {

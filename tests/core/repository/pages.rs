@@ -95,7 +95,7 @@ fn every_setting_of_a_node_is_in_the_reference_with_its_default() {
         "directory.password_file=password",
         "directory.ca=ca.crt",
         "directory.roles.helpdesk=Desk",
-        "upgrade.hold_feature_level=1",
+        "upgrade.hold_feature_level=15",
         "web.oidc.issuer=https://login.corp.example",
         "web.oidc.client_id=portal",
         "web.oidc.domains=corp.example",
@@ -115,7 +115,7 @@ fn every_setting_of_a_node_is_in_the_reference_with_its_default() {
             assert_eq!(default.split(' ').next(), Some(number.to_string().as_str()), "{field}");
         }
     }
-    let levels = format!("| 1 to {} |", Upgrade::default().feature_level());
+    let levels = format!("| at most {} |", Upgrade::default().feature_level());
     assert!(page.contains(&levels), "the highest feature level has changed: {levels}");
 }
 

@@ -11,14 +11,12 @@ use std::{fs, io};
 
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime as _;
-use strongroom_domain::command::Action;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_replication::disk_loss::recovering::VotingState;
 use strongroom_store::digest::Digest;
 use strongroom_store::replaced::Replaced;
-use strongroom_values::ids::{NodeId, Role};
+use strongroom_values::ids::NodeId;
 use strongroom_values::sealed::Fingerprint;
 
 use crate::clients::Clients;
@@ -28,7 +26,7 @@ use crate::log::COMMIT_SYNC;
 use crate::run::{CLIENTS, settle};
 use crate::runtime::SimRuntime;
 use crate::world::World;
-use crate::{faults, opening, salvage, sample};
+use crate::{faults, opening, salvage};
 
 /// How often a cluster came to wait for somebody.
 const LEFT_TO_AN_OPERATOR: &str = "clusters left to an operator";
@@ -40,10 +38,6 @@ struct Image(Disk);
 
 /// Lets disks come back older, for a while, and then everything heals.
 pub async fn whole(world: &Arc<World>, clients: &Arc<Clients>) {
-    let raise = Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED);
-    while clients.send(1, sample::command(clients.request(), Role::Node, "1", raise.clone())).await.is_none()
-    {
-    }
     world.ledger().let_histories_part();
     let (least, most) = CHAOS_MS;
     let until = &Cell::new(World::elapsed() + Duration::from_millis(least + world.draw(most - least)));

@@ -8,9 +8,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
-use strongroom_domain::command::Action;
-use strongroom_domain::state::features::FeatureLevel;
-use strongroom_values::ids::{NodeId, Role};
+use strongroom_values::ids::NodeId;
 
 use crate::clients::Clients;
 use crate::mutation::Mutation;
@@ -120,10 +118,6 @@ async fn form(world: &Arc<World>, clients: &Clients) {
         if World::elapsed() > until {
             return world.fail("no cluster forms".to_owned());
         }
-    }
-    if world.draw(2) == 0 {
-        let raise = Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED);
-        clients.send(1, sample::command(clients.request(), Role::Node, "1", raise)).await;
     }
 }
 

@@ -6,7 +6,6 @@ use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateExt as _;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::disk::cut_off::{CutOff, FILES_MAX};
 use strongroom_node::disk::remains::Remains;
 use strongroom_replication::storage::log_store::log_id;
@@ -69,7 +68,6 @@ async fn an_ending_that_is_cut_off_is_saved_unless_it_would_be_refused() {
     let correct = |correction| Action::Filing(Filing::Correct(correction), Vec::new());
     let (machine, reason) = (key.machine, String::new());
     let entries = [
-        (Role::Node, Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_2)),
         (Role::Helpdesk, correct(Correction::Retire { machine: machine.clone(), reason: reason.clone() })),
         (Role::Officer, correct(Correction::Lose { machine, reason, at: None })),
     ];

@@ -8,7 +8,6 @@ use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::{MachineReport, history};
 use strongroom_domain::reports::Bundle;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_node::disk::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_replication::storage::StorageOptions;
@@ -250,9 +249,6 @@ fn report(machine: u64, at: u64, conversion: &str) -> MachineReport {
 async fn the_spool_has_everything_about_a_machine_except_secrets() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
-    let raise = Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED);
-    let next = node.next;
-    node.apply(&sample::command(next, Role::Node, "1", raise)).await;
     // Keys of a hundred machines, several each, so that their order is not that of the machines.
     node.escrow(0, 350).await;
     for (turn, conversion) in ["encrypting", "encrypted", "decrypting"].into_iter().enumerate() {

@@ -10,6 +10,5 @@ mod power_cut;
 mod properties;
 mod replace;
 mod snapshots;
-mod upgrade;
 
 use strongroom_testing::{database, sample, support};

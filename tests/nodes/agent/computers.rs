@@ -1,6 +1,5 @@
 //! Computers with the certificates of AD CS: RSA, an empty subject, and one DNS name. The domain's tests cover the rules.
 
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_protocol::proto::StatusResponse;
 
@@ -41,8 +40,6 @@ async fn a_computer_certificate_enrols_its_machine_also_after_a_reinstall() {
         ))
     };
     test.cluster.form().await.expect("it starts");
-    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
 
     for device in [&first, &second] {
         issue(device, "pc-2");

@@ -7,7 +7,7 @@ use strongroom_local_cluster::NodePlan;
 use strongroom_protocol::tls::ca::Authority;
 
 use super::device::Device;
-use crate::common::steps::{done, repeat, wait_for_feature_level};
+use crate::common::steps::{done, repeat};
 use crate::common::*;
 
 /// A device that will enrol, and whose configuration names node 1 alone.
@@ -34,7 +34,6 @@ fn status(device: &Device) -> String {
 async fn the_agent_outlives_the_nodes_of_its_configuration() {
     needs!("cryptsetup");
     let mut test = three_nodes().await;
-    wait_for_feature_level(&test, &ALL).await;
     let device = device_of_node_1(&test);
     device.agent("run --once", 0);
     assert!(!test.log(3).contains("cannot open any stored key"), "a node that joins raises no alarm");

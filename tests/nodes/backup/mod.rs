@@ -12,7 +12,6 @@ use std::process::Command;
 
 use serde_json::Value;
 use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_trail::ChainHead;
@@ -22,11 +21,9 @@ use crate::common::*;
 
 pub const RESTORE: &str = "restore saved --config node-1/node.toml --identity offline-identity.txt --yes";
 
-/// A cluster that records its backups.
 pub async fn cluster_of(nodes: u64, config: &str) -> TestCluster {
     let mut test = laid_out(&ClusterPlan { nodes, members: nodes, ..plan(config) });
     test.cluster.form().await.expect("formed");
-    until(&test, "the feature level", |status| status.feature_level >= FeatureLevel::BACKUPS.0).await;
     test
 }
 

@@ -127,16 +127,11 @@ async fn the_last_node_makes_a_marked_backup_and_a_copy_leaves_the_old_cluster_a
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_restore_serves_nothing_until_it_is_repeated() {
-    // The backup of a cluster in the middle of an upgrade.
-    let mut test =
-        laid_out(&ClusterPlan { nodes: 1, members: 1, ..plan("[upgrade]\nhold_feature_level = 4\n") });
-    test.cluster.form().await.expect("formed");
+    let mut test = one_node().await;
     let kept = escrow(&test, &[1], 1, 3).await;
     done(&test, "backup create saved");
     lose_all(&mut test).await;
-    let (data, config) = (trail::data(&test, 1), test.dir.path().join("node-1/node.toml"));
-    fs::write(&config, fs::read_to_string(&config).expect("read").replace("hold_feature_level = 4", ""))
-        .expect("written");
+    let data = trail::data(&test, 1);
     fs::create_dir(&data).expect("made");
     if let Some(_small) = SmallDisk::over(data.clone(), "4m") {
         refused(&test, RESTORE, 5, "not enough disk space");

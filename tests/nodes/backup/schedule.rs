@@ -18,7 +18,6 @@ async fn backup_after(test: &TestCluster, index: u64) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_follows_each_ending_and_a_run_of_them_spares_the_older_ones() {
     let test = cluster_of(1, "[backup]\nfolder = 'kept'\nevery = '60s'\nkeep = 2\n").await;
-    until(&test, "the feature level", |status| status.feature_level >= 13).await;
     let (folder, kept) = (test.dir.path().join("node-1/kept"), escrow(&test, &[1], 1, 2).await);
     backup_after(&test, 0).await;
     let regular = backups_in(&folder).pop().expect("a backup");

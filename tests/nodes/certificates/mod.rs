@@ -8,7 +8,6 @@ use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom_client::{Client, ClientError, ClientOptions, Preference};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest, Selector, Validity};
@@ -361,8 +360,6 @@ async fn a_revoked_node_is_refused_by_all_and_comes_back_with_a_new_certificate(
 async fn a_list_that_one_node_gets_reaches_all_and_outlasts_its_file() {
     let mut test = layout();
     test.cluster.form().await.expect("a cluster forms");
-    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, &ALL, raised).await.expect("raised");
     test.cluster.stop(3).await.expect("stopped");
     let reader = Tls::load(TlsPaths::profile(&test.profile(READER))).expect("loaded").identity();
     Authority::open(&test.path("ca")).expect("the CA").revoke(&Selector::Identity(reader)).expect("revoked");
@@ -415,8 +412,6 @@ fn large_list(ca: &Path, serial: &str) -> Vec<u8> {
 async fn a_large_list_that_the_cluster_has_lost_comes_back_from_a_disk() {
     let mut test = laid_out(&ClusterPlan { nodes: 1, members: 1, ..plan("") });
     test.cluster.form().await.expect("a cluster forms");
-    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-    test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
     let earlier = image_of_first(&mut test, "earlier").await;
     let (ca, reader) = (test.cluster.layout().authority(), test.cluster.layout().profile(READER));
     let empty = std::fs::read(ca.join("crl.pem")).expect("a list");

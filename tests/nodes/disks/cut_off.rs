@@ -16,8 +16,6 @@ const COMMIT_BYTES: usize = 28;
 async fn the_last_key_before_a_power_cut_survives_log_truncation() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 3).await;
-    let is_raised = |status: &StatusResponse| status.feature_level >= 12;
-    test.cluster.wait_for("the feature level", SOON, &ALL, is_raised).await.expect("raised");
     test.cluster.wait_settled(&ALL).await.expect("all have the same");
     let leader = test.leader().await;
     let [follower, absent] = others(leader)[..] else { unreachable!("three nodes") };

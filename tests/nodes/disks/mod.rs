@@ -2,7 +2,6 @@
 
 mod cut_off;
 mod damage;
-mod older_level;
 
 use std::collections::BTreeMap;
 use std::fs;

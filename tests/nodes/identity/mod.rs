@@ -86,11 +86,3 @@ async fn an_identity_comes_from_either_file_or_from_a_command() {
     assert!(!new.exists() && !old.exists());
     assert!(!test.log(1).contains("AGE-SECRET-KEY"));
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_held_for_a_downgrade_makes_its_identity_under_the_old_name() {
-    let test = laid_out(&plan("[upgrade]\nhold_feature_level = 11\n"));
-    done(&test, "init --config node-1/node.toml --offline-identity-out offline");
-    let data = trail::data(&test, 1);
-    assert!(data.join("node.key").exists() && !data.join("identity.key").exists());
-}

@@ -16,7 +16,7 @@ fn computer(test: &TestCluster, machine: &str) -> Value {
 #[ignore = "slow"]
 async fn imported_machines_never_override_what_a_device_reports() {
     const MACHINES: u64 = 1_000;
-    let mut test = bulk_cluster().await;
+    let mut test = three_nodes().await;
     let path = test.dir.path().join("machines.csv");
     let file = path.to_str().expect("UTF-8");
     let table = |model: &str| {

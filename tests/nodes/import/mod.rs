@@ -10,7 +10,6 @@ use futures_util::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use strongroom_client::{BulkAnswer, Deposit};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{FindRequest, Key, ReadAuditRequest, StatusResponse};
 use strongroom_values::ids::NodeId;
 use strongroom_values::secret::Secret;
@@ -23,14 +22,6 @@ mod orders;
 mod year;
 
 const HEADER: &str = "machine,volume,kind,key_id,secret,user\n";
-
-async fn bulk_cluster() -> TestCluster {
-    let test = three_nodes().await;
-    let allowed =
-        |status: &StatusResponse| status.feature_level >= FeatureLevel::BULK.0 && status.leader.is_some();
-    test.cluster.wait_for("the feature level", SOON, &ALL, allowed).await.expect("raised by itself");
-    test
-}
 
 fn text(secret: &Secret) -> &str {
     secret.expose_text().expect("a password")
@@ -142,7 +133,7 @@ fn counts(output: &Output) -> [u64; 4] {
 #[ignore = "slow"]
 async fn an_import_survives_killed_nodes_without_duplicates() {
     const PART: u64 = 300;
-    let mut test = bulk_cluster().await;
+    let mut test = three_nodes().await;
     let leader = test.leader().await;
     let own = ALL.into_iter().find(|id| *id != leader).expect("three");
     let third = ALL.into_iter().find(|id| ![leader, own].contains(id)).expect("three");
@@ -238,7 +229,7 @@ fn files_with_errors(test: &TestCluster) -> [String; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_or_a_denied_import_changes_nothing() {
-    let test = bulk_cluster().await;
+    let test = three_nodes().await;
     let mut written = Written::default();
     let [csv, ldif] = files_with_errors(&test);
     let before = test.client("operator", &ALL).status().await.expect("status");
@@ -301,7 +292,7 @@ async fn assert_one_conflict(test: &TestCluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_in_a_file_name_their_line_and_leak_no_secret() {
-    let mut test = bulk_cluster().await;
+    let mut test = three_nodes().await;
     let mut written = Written::default();
     let [csv, ldif] = files_with_errors(&test);
     let rejected_csv: PathBuf = test.dir.path().join("rejected.jsonl");
@@ -355,7 +346,7 @@ async fn errors_in_a_file_name_their_line_and_leak_no_secret() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_files_are_refused_and_the_library_imports_in_bulk() {
-    let test = bulk_cluster().await;
+    let test = three_nodes().await;
     let path = |name: &str| test.dir.path().join(name).to_str().expect("UTF-8").to_owned();
     std::fs::write(path("other.csv"), "room,secret\nPC-1,hunter2\n").expect("written");
     std::fs::write(path("table.xlsx"), b"PK\x03\x04\0\0\0\0").expect("written");
@@ -434,7 +425,7 @@ async fn sealed_again(test: &TestCluster, node: NodeId) -> u64 {
 async fn keys_that_a_lagging_node_seals_with_an_old_data_key_are_resealed() {
     const PART: u64 = 500;
     const ROUNDS: u64 = 8;
-    let test = bulk_cluster().await;
+    let test = three_nodes().await;
     let leader = test.leader().await;
     let lagging = ALL.into_iter().find(|id| *id != leader).expect("three");
     let others: Vec<_> = ALL.into_iter().filter(|id| *id != lagging).collect();

@@ -14,7 +14,6 @@ use crate::keyring::stored::data;
 #[tokio::test(flavor = "multi_thread")]
 async fn the_loss_of_one_node_s_identity_costs_that_node_and_nothing_else() {
     let mut test = three_of(4, "").await;
-    wait_for_feature_level(&test, &ALL).await;
     let kept = escrow(&test, &ALL, 1, 10).await;
     let leader = test.leader().await;
     let lost = ALL.into_iter().find(|id| *id != leader).expect("three nodes");

@@ -54,7 +54,6 @@ async fn remove_while_paused(test: &TestCluster, lagging: NodeId, leaver: NodeId
 async fn a_removed_node_cannot_open_keys_that_a_lagging_member_seals() {
     let leavers: [NodeId; 3] = [4, 5, 6];
     let mut test = three_of(6, "").await;
-    wait_for_feature_level(&test, &ALL).await;
     for leaver in leavers {
         test.cluster.start(leaver).await.expect("starts");
         make(&test, &ALL, add(&test, leaver, true)).await;

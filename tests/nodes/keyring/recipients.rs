@@ -7,7 +7,6 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use strongroom_node::server::offline::OfflineDisk;
@@ -41,7 +40,6 @@ impl Site {
         let mut test = laid_out_for(&ClusterPlan { nodes: 2, members: 1, ..plan("") }, wrapper);
         test.cluster.form().await.expect("formed");
         let site = Self { test, plugins };
-        site.until(|status| status.feature_level == FeatureLevel::SUPPORTED.0).await;
         let authority = site.test.cluster.layout().authority();
         for name in ["ann", "bob"] {
             let flags =

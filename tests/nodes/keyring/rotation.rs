@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::seal::{Part, SealError};
 use strongroom_protocol::proto::{KeyringStatus, StatusResponse};
 use strongroom_values::ids::NodeId;
@@ -18,12 +17,6 @@ const MANY: u64 = 2_000;
 
 fn keyring(status: &StatusResponse) -> KeyringStatus {
     status.keyring.expect("it belongs to a cluster")
-}
-
-/// Waits until every member supports it.
-async fn rotation_allowed(test: &TestCluster) {
-    let allowed = |status: &StatusResponse| status.feature_level >= FeatureLevel::RESEALING.0;
-    test.cluster.wait_for("the feature level", SOON, &ALL, allowed).await.expect("raised");
 }
 
 /// `strongroom keyring rotate` as the operator; the version of the new data key.
@@ -80,7 +73,6 @@ async fn keys_stay_readable_while_they_are_resealed() {
     let mut test = three_of(4, "").await;
     test.cluster.start(4).await.expect("starts");
     make(&test, &ALL, add(&test, 4, true)).await;
-    rotation_allowed(&test).await;
     let mut kept = escrow(&test, &ALL, 100_000, MANY).await;
     test.cluster.wait_agreed(&[1, 2, 3, 4]).await.expect("caught up");
     assert!(test.cluster.stop(4).await.expect("stopped"), "it ends by itself");
@@ -137,7 +129,6 @@ async fn keys_stay_readable_while_they_are_resealed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_leader_finishes_an_interrupted_resealing() {
     let mut test = three_nodes().await;
-    rotation_allowed(&test).await;
     let kept = escrow(&test, &ALL, 1, MANY).await;
     let version = rotate(&test, &ALL).await;
     assert_eq!(version, 2);
@@ -165,7 +156,6 @@ async fn the_next_leader_finishes_an_interrupted_resealing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_missed_rotations_of_the_data_key_catches_up() {
     let mut test = three_nodes().await;
-    rotation_allowed(&test).await;
     let kept = escrow(&test, &ALL, 1, 20).await;
     for profile in ["auditor", "helpdesk-advanced", "importer"] {
         refused(&test.strongroom(profile, &ALL, &["keyring", "rotate"]), 4, &["rotate the data key"]);

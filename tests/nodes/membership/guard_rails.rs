@@ -19,7 +19,6 @@ async fn standing(test: &TestCluster, nodes: &[NodeId]) -> (Vec<NodeId>, Vec<Nod
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_that_would_lose_the_quorum_is_refused_and_says_what_to_do() {
     let mut test = three_nodes().await;
-    wait_for_feature_level(&test, &ALL).await;
     let leader = test.leader().await;
     let mut others = ALL.into_iter().filter(|id| *id != leader);
     let (dead, alive) = (others.next().expect("three"), others.next().expect("three").to_string());
@@ -53,7 +52,6 @@ async fn a_change_that_would_lose_the_quorum_is_refused_and_says_what_to_do() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unusual_number_of_voters_needs_confirmation() {
     let mut test = three_of(6, "").await;
-    wait_for_feature_level(&test, &ALL).await;
     let fewer = ["fewer than 3", "--any-voter-count", "member replace"];
     refused(&member(&test, &ALL, &["remove", "3"]).await, 5, &fewer);
     refused(&member(&test, &ALL, &["demote", "3"]).await, 5, &fewer);
@@ -83,7 +81,6 @@ async fn an_unusual_number_of_voters_needs_confirmation() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_or_denied_changes_and_dry_runs_change_nothing() {
     let mut test = three_of(4, "").await;
-    wait_for_feature_level(&test, &ALL).await;
     test.cluster.start(4).await.expect("starts");
     let newcomer = peer(&test, 4);
     let before = standing(&test, &ALL).await;
@@ -142,7 +139,6 @@ async fn invalid_or_denied_changes_and_dry_runs_change_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_id_is_never_used_twice_whatever_disk_it_comes_back_with() {
     let mut test = three_of(4, "").await;
-    wait_for_feature_level(&test, &ALL).await;
     test.cluster.start(4).await.expect("starts");
     let address = peer(&test, 4);
     done(&member(&test, &ALL, &["add", &address]).await);

@@ -58,7 +58,6 @@ fn open(keyring: &Keyring, record: &KeyRecord) -> Result<Secret, SealError> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_cannot_open_keys_escrowed_after_its_removal() {
     let mut test = three_of(4, "").await;
-    wait_for_feature_level(&test, &ALL).await;
     test.cluster.start(4).await.expect("starts");
     make(&test, &ALL, add(&test, 4, false)).await;
     let (deposited, before) = escrow(&test, &ALL, 1, 1).await.remove(0);

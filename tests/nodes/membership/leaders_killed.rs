@@ -48,7 +48,6 @@ async fn assert_nothing_lost(test: &TestCluster, load: Load, members: &[NodeId])
 async fn growing_to_five_and_shrinking_to_three_with_leaders_killed_loses_nothing() {
     let mut test = three_of(5, "").await;
     let all = [1, 2, 3, 4, 5];
-    wait_for_feature_level(&test, &ALL).await;
     let load = load_at(&test, &all).await;
 
     for (node, step) in [(4, "catching-up"), (5, "changing")] {
@@ -95,7 +94,6 @@ async fn growing_to_five_and_shrinking_to_three_with_leaders_killed_loses_nothin
 async fn a_replacement_whose_leader_dies_is_finished_or_undone_without_help() {
     let mut test = three_of(7, "").await;
     let all = [1, 2, 3, 4, 5, 6, 7];
-    wait_for_feature_level(&test, &ALL).await;
     let load = load_at(&test, &all).await;
 
     let mut voters = ALL.to_vec();
@@ -141,7 +139,6 @@ async fn a_replacement_whose_leader_dies_is_finished_or_undone_without_help() {
 async fn an_interrupted_add_has_to_be_repeated_only_once() {
     let mut test = three_of(5, "").await;
     let all = [1, 2, 3, 4, 5];
-    wait_for_feature_level(&test, &ALL).await;
     let load = load_at(&test, &all).await;
     for (node, step) in [(4, "admitted"), (5, "changing")] {
         test.cluster.start(node).await.expect("starts");
@@ -163,7 +160,6 @@ async fn an_interrupted_add_has_to_be_repeated_only_once() {
 async fn a_change_whose_leader_dies_at_any_step_succeeds_when_repeated() {
     let mut test = three_of(5, "").await;
     let all = [1, 2, 3, 4, 5];
-    wait_for_feature_level(&test, &ALL).await;
     for node in [4, 5] {
         test.cluster.start(node).await.expect("starts");
     }
@@ -207,7 +203,6 @@ async fn a_change_whose_leader_dies_at_any_step_succeeds_when_repeated() {
 async fn changes_without_a_failure_fail_no_request() {
     let mut test = three_of(6, "").await;
     let all = [1, 2, 3, 4, 5, 6];
-    wait_for_feature_level(&test, &ALL).await;
     let load = load_at(&test, &all).await;
     for node in [4, 5, 6] {
         test.cluster.start(node).await.expect("starts");

@@ -19,7 +19,6 @@ fn members(voters: &[NodeId], quorum: u32, failure_tolerance: u32, leader: &Valu
 #[ignore = "slow"]
 async fn a_real_change_prints_voters_quorum_and_failure_tolerance_before_and_after() {
     let mut test = three_of(5, "").await;
-    wait_for_feature_level(&test, &ALL).await;
     for node in [4, 5] {
         test.cluster.start(node).await.expect("starts");
     }

@@ -29,7 +29,6 @@ fn assert_custody(test: &TestCluster, members: &[NodeId], keys: &[Kept]) {
 #[ignore = "slow"]
 async fn a_dead_node_is_replaced_by_one_that_catches_up_by_snapshot() {
     let mut test = three_of(4, "[raft]\nsnapshot_log_bytes = 1048576\nkeep_entries = 10\n").await;
-    wait_for_feature_level(&test, &ALL).await;
     let load = Load::start(&test, 16);
     let purged = |status: &StatusResponse| status.nodes.iter().all(|node| node.purged > 100);
     let purged = test.cluster.wait_for("the purge", Duration::from_secs(90), &ALL, purged).await;
@@ -74,7 +73,6 @@ async fn a_dead_node_is_replaced_by_one_that_catches_up_by_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_is_moved_and_removed_and_the_others_go_on() {
     let mut test = three_of(5, "").await;
-    wait_for_feature_level(&test, &ALL).await;
     let before = escrow(&test, &ALL, 1, 5).await;
     let leader = test.leader().await;
 

@@ -144,6 +144,28 @@ fn the_data_of_0_4_0_opens_whole_after_every_other_crash() {
     );
 }
 
+#[test]
+fn the_cluster_goes_on_with_the_longest_log_whichever_node_is_upgraded_first() {
+    needs!("python3");
+    assert_check_passes("cut_over.py", ["stale-first", "held"]);
+}
+
+#[test]
+fn a_survivor_that_waits_for_the_upgrade_can_be_restored() {
+    needs!("python3");
+    assert_check_passes("cut_over.py", ["restored-while-waiting"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_upgrade_that_would_fill_the_disk_is_refused_before_it_begins() {
+    needs!("mount", "python3");
+    if python().is_none_or(|(_, turn)| turn.is_some()) {
+        return skip("this process may not mount a file system of its own");
+    }
+    assert_check_passes("cut_over.py", ["full-disk"]);
+}
+
 /// Fails, and names them on standard error, if names of `list` are gone.
 fn check_interface(list: &Path) -> Output {
     let mut check = without_settings("python3");

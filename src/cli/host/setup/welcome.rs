@@ -11,7 +11,6 @@ use strongroom_client::{Client, ClientError};
 use strongroom_config::Config;
 use strongroom_domain::access::credentials::setup::SETUP_INVITATION_HOURS;
 use strongroom_domain::access::people::leavers::UNNAMED_ADMINISTRATOR;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_node::server::{Server, StopSignals};
 use strongroom_node::service::sessions::LINK_LIFETIME_MS;
 use strongroom_protocol::proto::{Directory, Invitation, InviteRequest, StatusResponse};
@@ -260,12 +259,12 @@ async fn wait_until_ready(config: &Config, global: &Global) -> Result<(Client, S
         let answer = async {
             let node = client_of(config, global)?;
             let status = node.status().await?;
-            if status.leader.is_some() && status.feature_level >= FeatureLevel::VERSION_0_2.0 {
+            if status.leader.is_some() {
                 return Ok((node, status));
             }
             Err(Failure::new(
                 Exit::Unavailable,
-                "invitations cannot be created, because the cluster has no leader or is not fully upgraded",
+                "invitations cannot be created, because the cluster has no leader",
             )
             .with_hint("start a majority of the nodes, and check them with `strongroom status`"))
         };

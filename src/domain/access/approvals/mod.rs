@@ -12,13 +12,11 @@
 //! | [`second`] | who may approve |
 //! | [`need`] | which keys require approval, and why one person cannot remove that requirement |
 //! | `targets` | the names, OUs and users of a computer that the policy's patterns are matched against |
-//! | `earlier` | which keys require approval up to feature level 11 |
 //!
 //! A request to reveal one key has a [row of its own](reveal::Approval), because a node without a quorum decides it
 //! too. Invitations and exemptions also keep their released row types. All of them follow [`second`], and are cancelled
 //! as `apply::control::endings` describes.
 
-mod earlier;
 pub mod many;
 pub mod need;
 pub mod request;

@@ -30,10 +30,8 @@ use crate::keys::{self, KeyRecord};
 use crate::machines::{self, MachineRecord};
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
-use crate::state::features::{self, FeatureLevel, feature_level};
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError};
-use crate::{legacy, policy};
 
 /// The computers that `key` may open: its own, one that is being merged into it, and those with the same secret.
 pub(crate) fn opened_by(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<MachineRecord>, StateError> {
@@ -62,21 +60,13 @@ pub fn is_lost(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(false)
 }
 
-/// Whether a reveal of `key` requires approval.
-pub(crate) fn requires_approval(rows: &dyn Rows, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
-    requires_approval_under(rows, (&*policy::in_force(rows)?, features::feature_level(rows)?), key, at)
-}
-
-/// Like [`requires_approval`], under this policy and level. The policy may match a computer by any of its names.
-pub(crate) fn requires_approval_under(
+/// Whether a reveal of `key` requires approval under `policy`. The policy may match a computer by any of its names.
+pub(crate) fn requires_approval(
     rows: &dyn Rows,
-    (policy, level): (&Policy, FeatureLevel),
+    policy: &Policy,
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<bool, StateError> {
-    if legacy::APPROVAL_BY_ID.holds_at(level) {
-        return super::earlier::requires_approval(rows, (policy, level), key);
-    }
     ApprovalPatterns::of(policy).apply_to(rows, key, at)
 }
 
@@ -127,7 +117,7 @@ impl Need {
                 return Ok(Some(Self::WasLost));
             }
         }
-        Ok(requires_approval_under(rows, (policy, feature_level(rows)?), &key, at)?.then_some(Self::Policy))
+        Ok(requires_approval(rows, policy, &key, at)?.then_some(Self::Policy))
     }
 }
 

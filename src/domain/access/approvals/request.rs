@@ -15,9 +15,9 @@ use crate::access::credentials::invitations::{Invitee, Seat};
 use crate::access::records::labels::NAMES_MAX;
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
+use crate::policy;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, RowsExt as _, State, StateError};
-use crate::{legacy, policy};
 
 /// Most stored requests.
 pub const REQUESTS_MAX: usize = 256;
@@ -204,7 +204,7 @@ pub fn key_fingerprint(key: &PublicKeyHash) -> String {
 
 impl Request {
     /// A request that has not been granted. `unique_id` must differ from the id of every other request.
-    pub(crate) fn new(
+    pub fn new(
         unique_id: RequestId,
         deed: RequestedAction,
         (asked_by, needs_root): (Identity, bool),
@@ -318,11 +318,13 @@ impl Request {
         Listed::read(rows, &self.key_of(machine))
     }
 
-    pub(crate) fn row_key(&self) -> Vec<u8> {
+    /// The key of its row.
+    pub fn row_key(&self) -> Vec<u8> {
         [&self.deed.prefix(), self.name()].concat()
     }
 
-    pub(crate) fn key_of(&self, machine: &MachineId) -> Vec<u8> {
+    /// The key of the row that lists `machine` in this request.
+    pub fn key_of(&self, machine: &MachineId) -> Vec<u8> {
         [self.name(), &machine.row_key()].concat()
     }
 
@@ -357,7 +359,7 @@ pub fn purge_asked_by(
     at: Timestamp,
 ) -> Result<Option<Identity>, StateError> {
     let marked = access.life.purge_asked_by(at);
-    if marked.is_none() || legacy::SIX_SECOND_PERSONS.holds(rows)? {
+    if marked.is_none() {
         return Ok(marked.cloned());
     }
     for request in Request::open_for(rows, &RequestedAction::Purge, at)? {

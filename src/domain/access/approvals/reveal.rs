@@ -98,7 +98,8 @@ impl Policy {
 /// The refusal of a decision about a request that is unknown or no longer open.
 pub fn gone(approval: RequestId) -> Refusal {
     Refusal::NotFound(format!(
-        "no reveal {approval} waits for approval: it was decided, used, asked for anew, or has expired"
+        "request {approval} is not waiting for approval: it was already decided, used or replaced, or it \
+         has expired. `strongroom approval list` shows the open requests"
     ))
 }
 

@@ -21,8 +21,8 @@ pub fn check_credential(rows: &dyn Rows, source: &Source) -> Result<Result<(), R
     if !is_by_setup(rows, source)? {
         return Ok(Ok(()));
     }
-    let why =
-        "the profile that `setup` has left is no second person: use a profile of your own, or give --as-node";
+    let why = "the profile that `setup` created cannot act as an approver. Use your personal profile, or run the \
+         command as root on a node with --as-node";
     Ok(Err(Refusal::Denied(why.to_owned())))
 }
 
@@ -42,14 +42,16 @@ impl Request {
         let why = match by.role {
             Role::Node => return Ok(Ok(())),
             Role::Officer if !is_second(by, &self.asked_by.person()) => {
-                "nobody approves what they asked for themselves: ask another officer, or give --as-node as root on a node"
+                "you cannot approve your own request. Ask another officer, or run the command as root on a \
+                 node with --as-node"
             }
-            Role::Officer if admits_approver => "nobody approves their own admission",
+            Role::Officer if admits_approver => "you cannot approve your own access. Ask another officer",
             Role::Officer if self.needs_root => {
-                "the profile that `setup` has left asked for this, so only root on a node approves it: give --as-node"
+                "this request was made with the profile that `setup` created, so only root on a node can \
+                 approve it. Run the command there with --as-node"
             }
             Role::Officer => return check_credential(rows, source),
-            _ => "only an officer, or root on a node, approves this",
+            _ => "only an officer can approve this request, or root on a node with --as-node",
         };
         Ok(Err(Refusal::Denied(why.to_owned())))
     }

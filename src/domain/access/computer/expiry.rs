@@ -26,9 +26,6 @@ pub(crate) fn after(time: Timestamp, days: u32) -> Timestamp {
 impl Computer {
     /// Ends the assignments that have expired by the time `at`.
     pub(crate) fn end_expired(&mut self, at: Timestamp) {
-        if self.is_level_12 {
-            return self.released.end_expired_at_level_12(self.rules.lapse_days, at);
-        }
         if self.usage.installations.is_empty() {
             return;
         }

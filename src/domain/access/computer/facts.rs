@@ -12,14 +12,11 @@ use crate::access::records::assignments::Assignment;
 use crate::access::records::key_past::KeyPast;
 use crate::keys::sources::KeySources;
 use crate::keys::{KeyHistory, KeyRecord};
-use crate::state::features::FeatureLevel;
 
 /// A [`Computer`], with what other rows say about its past. Unlike a `Computer`, it cannot be changed.
 #[derive(Debug)]
 pub struct ComputerFacts {
     pub(crate) computer: Computer,
-    /// The feature level of the cluster.
-    pub(crate) level: FeatureLevel,
     /// Its keys, except archived ones. Only the rules for an imported user with a predecessor compare keys, so this is empty for any
     /// other computer.
     pub(crate) keys: Vec<DatedKey>,
@@ -86,11 +83,10 @@ impl Deref for ComputerFacts {
 }
 
 impl ComputerFacts {
-    /// The facts of a computer at feature level 12, which needs no other row.
-    pub(crate) fn of_level_12(computer: Computer) -> Self {
+    /// The computer alone, without anything that other rows say.
+    pub(crate) fn bare(computer: Computer) -> Self {
         Self {
             computer,
-            level: FeatureLevel::VERSION_0_2,
             keys: Vec::new(),
             of_former_name_holders: Vec::new(),
             releases_recorded_since: Timestamp(0),

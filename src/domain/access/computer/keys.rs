@@ -72,9 +72,7 @@ impl Computer {
     /// Whether only a salvage has said that `key` belongs to this computer. A salvage does not know which import's
     /// guess had put the key here.
     pub(crate) fn is_only_salvaged(&self, key: KeyId) -> bool {
-        !self.is_level_12
-            && self.is_withheld_without_sender(key)
-            && !self.usage.renames.unreviewed.contains(&key)
+        self.is_withheld_without_sender(key) && !self.usage.renames.unreviewed.contains(&key)
     }
 }
 

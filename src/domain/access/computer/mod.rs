@@ -11,7 +11,7 @@
 //! | `listings` | which of Entra's devices of one name a user or a key belongs to |
 //! | `other_names` | imports that spell one person differently |
 //! | `facts` | what the decision needs besides |
-//! | `level_12` | the expiry rules of feature level 12 |
+//! | `level_12` | when the users of a computer from 0.2.0 expire, so that the upgrade changes nobody's access |
 
 mod devices;
 pub(crate) mod expiry;
@@ -39,16 +39,14 @@ pub struct Computer {
     pub released: MachineAccess,
     /// The fields that later releases have added.
     pub usage: Usage,
-    /// The rules of feature level 12 hold, and `usage` is empty.
-    pub(crate) is_level_12: bool,
     pub(super) rules: Arc<PreparedUserRules>,
 }
 
 impl Computer {
-    /// The computer by the rules of feature level 12 and the default policy.
-    pub(crate) fn of_level_12(released: MachineAccess) -> Self {
+    /// The computer with an empty `usage`, under the default policy.
+    pub(crate) fn with_default_rules(released: MachineAccess) -> Self {
         let usage = Usage::none(released.machine.clone());
-        Self { released, usage, is_level_12: true, rules: Arc::default() }
+        Self { released, usage, rules: Arc::default() }
     }
 }
 

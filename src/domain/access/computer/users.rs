@@ -115,9 +115,6 @@ impl Computer {
     /// The people with a current assignment, each once, with the time at which they were last seen. The most recent user is
     /// last.
     pub fn people(&self) -> Vec<(UserName, Timestamp)> {
-        if self.is_level_12 {
-            return self.released.users();
-        }
         let mut seen = BTreeSet::new();
         let newest_first =
             self.newest_first().into_iter().filter(|assignment| !self.is_never_user(assignment));

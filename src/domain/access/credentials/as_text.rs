@@ -1,15 +1,11 @@
-//! A credential as text after the network address, as commands have it up to level 12.
-//!
-//! Audit records and journal entries name an account in this form at every level, because released programs hash it.
-//! No right follows from those.
+//! A credential as text after the network address. Audit records and journal entries name an account in this form,
+//! because released programs hash it. No right follows from those.
 
 use strongroom_values::ids::DeviceId;
 
 use super::latest::{self, Credential};
 use crate::access::credentials::scope::Scope;
 use crate::access::credentials::source::{Source, Subject};
-use crate::legacy;
-use crate::state::features::FeatureLevel;
 
 const DEVICE_MARK: &str = " device=";
 const PROFILE_MARK: &str = " profile=";
@@ -27,14 +23,6 @@ impl latest::Source {
             Credential::Profile(profile) => source.with_profile(*profile),
             Credential::Account { subject, scope } => source.with_subject_in(subject, scope),
         }
-    }
-
-    /// The form in a command at `level`. Members of 0.1.0 would write a device into their audit records.
-    pub(crate) fn for_command_at(&self, level: FeatureLevel) -> Source {
-        if self.device().is_some() && legacy::NO_ASSIGNMENTS.holds_at(level) {
-            return self.without_credential();
-        }
-        self.to_released()
     }
 
     /// The form in an audit record. A device or a profile is left out, so that programs of 0.1.0 can check its records.

@@ -67,9 +67,13 @@ impl Scope {
         let is_known =
             |name: &str| policy.machine_groups().any(|(group, _)| group.eq_ignore_ascii_case(name));
         match self.groups().find(|name| !is_known(name)) {
-            Some(name) => {
-                Err(Invalid::new("group", format!("a group of machines in the policy, which has no {name}")))
-            }
+            Some(name) => Err(Invalid::new(
+                "group",
+                format!(
+                    "The policy has no computer group named {name}. `strongroom policy show` lists the \
+                     groups."
+                ),
+            )),
             None => Ok(()),
         }
     }

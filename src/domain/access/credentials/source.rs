@@ -15,7 +15,7 @@ pub const SUBJECT_MAX_BYTES: usize = 512;
 pub struct Source {
     /// The node that received the request from the caller.
     pub node: NodeId,
-    /// The caller's network address as that node saw it; empty if there is none. Up to feature level 12, the caller's
+    /// The caller's network address as that node saw it; empty if there is none. In audit records and journals, the caller's
     /// [credential](crate::access::credentials::latest::Credential) may be appended as text.
     pub address: String,
 }

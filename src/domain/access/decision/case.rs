@@ -43,9 +43,9 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Whether an import made the assignment. Feature level 12 has no special rules for those, so it is false there.
+    /// Whether an import made the assignment.
     pub fn is_imported(&self) -> bool {
-        self.assignment.source.is_import() && !self.computer.is_level_12
+        self.assignment.source.is_import()
     }
 
     /// The device on which the person signed in. `None` for an assignment by an import, by an officer, or by an agent whose certificate
@@ -71,7 +71,7 @@ impl<'a> Case<'a> {
     /// Whether the rules about installations apply. They do not if the person's own device has sent the key, or a device that an
     /// officer's assignment covers.
     pub fn is_origin_in_question(&self) -> bool {
-        !self.computer.is_level_12 && !self.is_sent_by_their_device() && !self.is_covered_by_officer()
+        !self.is_sent_by_their_device() && !self.is_covered_by_officer()
     }
 
     /// An officer's assignment covers every device that had checked in by then, verified or not, and the Macs that use a fleet key.

@@ -1,7 +1,7 @@
 //! The answers of the decision.
 //!
 //! A [`Cause`] is never stored. The audit chain has the coarser [`Reason`] that it maps to, and the service finds the cause again when it
-//! explains a refusal. So causes can be added or split without a new feature level.
+//! explains a refusal. So causes can be added or split without changing a stored format.
 
 use strongroom_values::ids::Timestamp;
 
@@ -85,7 +85,6 @@ causes! {
     RotatedBeforeAssignment = "rotated-before-assignment", BeforeTheirTime, None;
     LeftBeforeAssignment = "left-before-assignment", BeforeTheirTime, None;
     ConflictingKey = "conflicting-key", Disputed, Some(ConflictingKey);
-    KeyNotVerified = "key-not-verified", Unconfirmed, Some(UnverifiedDevice);
     LockedDrive = "locked-drive", Locked, None;
     OtherInstallation = "other-installation", OtherInstallation, Some(NoConfirmedUser);
     LaterInstallation = "later-installation", OtherInstallation, Some(NoConfirmedUser);

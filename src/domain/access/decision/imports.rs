@@ -13,7 +13,6 @@ use crate::access::computer::facts::{DatedKey, KeyFacts};
 use crate::access::computer::listings::{Listings, applicable_facts};
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::imports::{dated_users, in_effect};
-use crate::legacy;
 
 /// Most uncertain facts about Entra's devices with which a user still gets a key. Each one doubles the work.
 const UNCERTAIN_MAX: usize = 6;
@@ -33,11 +32,7 @@ pub(super) fn is_of_wiped_disk(case: &Case<'_>) -> bool {
     let first_import = key.sources.claims.first().and_then(|claim| claim.import);
     let came_together =
         matches!(case.assignment.source, AssignedBy::Import { run, .. } if Some(run) == first_import);
-    if is_reported
-        || came_together
-        || case.is_sent_by_a_device()
-        || legacy::IMPORTS_GIVE_WIPED_KEYS.holds_at(computer.level)
-    {
+    if is_reported || came_together || case.is_sent_by_a_device() {
         return false;
     }
     let Some(previous_user_since) = previous_user_since(case) else { return false };

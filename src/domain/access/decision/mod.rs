@@ -11,14 +11,12 @@
 //! | `case` | what a rule can look at |
 //! | `imports` | the details behind the rules for imported users |
 //! | `rare` | the rules for restores, undone imports and similar events. A first reader can skip them |
-//! | `level_12` | the rule of an older feature level, by which old logs replay. A first reader can skip it |
 //!
 //! The role, the limits and the approval of a reveal are checked around this decision, in [`disclosure`](super::disclosure).
 
 mod case;
 pub(crate) mod cause;
 pub(crate) mod imports;
-mod level_12;
 mod rare;
 mod rules;
 

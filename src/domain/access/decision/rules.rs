@@ -3,21 +3,20 @@
 //! Each rule looks at one assignment of the person, and returns its own [`Cause`] if it objects. If none objects, the
 //! person gets the key.
 //!
-//! The audit chain stores the reason that the first objection maps to. So changing a rule or the order needs a new feature level.
+//! The audit chain stores the reason that the first objection maps to.
 
 use strongroom_values::key_state::KeyState;
 
 use super::case::Case;
 use super::cause::Cause;
-use super::{imports, level_12, rare};
+use super::{imports, rare};
 use crate::access::records::assignments::AssignedBy;
 use crate::access::records::usage::Account;
-use crate::legacy;
 
 /// Returns the cause of a refusal, or `None` to let the next rule look.
 type Rule = fn(&Case<'_>) -> Option<Cause>;
 
-/// A first reader can skip the rules in `rare` and `level_12`.
+/// A first reader can skip the rules in `rare`.
 pub(super) const RULES: &[Rule] = &[
     // Is this person still a user of the computer?
     account_disabled,
@@ -37,7 +36,6 @@ pub(super) const RULES: &[Rule] = &[
     rotated_before_assignment,
     left_before_assignment,
     conflicting_key,
-    level_12::key_not_verified,
     locked_drive,
     // Is the key from the installation that the assignment is for? A key passes these rules if the person's own device has sent it,
     // or if an officer assigned the person after its device had checked in.
@@ -124,9 +122,7 @@ fn left_before_assignment(case: &Case<'_>) -> Option<Cause> {
     let Case { computer, key, .. } = case;
     let has_left = computer.closed_at(key.record.id).is_some_and(|at| at <= case.tenure.held_since);
     // An import can only infer that a key has left. If the person's own device has sent the key, the import is wrong.
-    let is_refuted = !computer.is_level_12
-        && case.is_sent_by_their_device()
-        && computer.closed_by_import_at(key.record.id).is_some();
+    let is_refuted = case.is_sent_by_their_device() && computer.closed_by_import_at(key.record.id).is_some();
     (has_left && !is_refuted).then_some(Cause::LeftBeforeAssignment)
 }
 
@@ -208,8 +204,7 @@ fn not_sent_by_their_device(case: &Case<'_>) -> Option<Cause> {
 
 /// Entra lists a key of Ada's laptop with the drive type "removable". As with an agent's USB drive, no user gets it.
 fn imported_removable_drive(case: &Case<'_>) -> Option<Cause> {
-    let is_removable = case.key.record.volume.is_of_removable_type()
-        && !legacy::IMPORTED_DRIVES_ARE_FIXED.holds_at(case.computer.level);
+    let is_removable = case.key.record.volume.is_of_removable_type();
     is_removable.then_some(Cause::ImportedRemovableDrive)
 }
 

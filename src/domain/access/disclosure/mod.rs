@@ -9,10 +9,8 @@
 //! |---|---|
 //! | [`tallies`] | the counts of recent reveals and denials, for the limits |
 //! | `wave` | what the cluster's status shows about bulk reveals and limits |
-//! | `earlier` | who gets a key up to feature level 11 |
 
 mod as_text;
-mod earlier;
 pub mod tallies;
 pub mod wave;
 
@@ -24,7 +22,7 @@ use strongroom_values::tally::{DAY_MS, HOUR_MS, Slots};
 use self::tallies::RevealTally;
 #[doc(inline)]
 pub use super::records::denial::{DENIALS_PER_HOUR_MAX, DenialCause};
-use crate::access::approvals::need::{is_lost, opened_by, requires_approval_under};
+use crate::access::approvals::need::{is_lost, opened_by, requires_approval};
 use crate::access::approvals::reveal::Approval;
 use crate::access::approvals::{self, REVEALS_PER_DAY};
 use crate::access::computer::facts::ComputerFacts;
@@ -37,11 +35,9 @@ use crate::access::records::reason::Reason;
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::sources::KeySources;
 use crate::keys::{self, KeyRecord};
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::policy::document::{Policy, RevealLimits};
 use crate::policy::{self, Operation, allows, must_name_user};
-use crate::state::features::FeatureLevel;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// How long a repeated request shows its key again without a new audit record, in milliseconds.
@@ -109,8 +105,6 @@ pub struct RevealGrounds<'a> {
     pub cluster: RevealTally,
     /// The reveal requires approval, whichever computer the key belongs to.
     pub always_approve: bool,
-    /// The feature level of the cluster: every member must decide alike.
-    pub level: FeatureLevel,
 }
 
 /// How long a reveal may be repeated. Afterwards the same request is decided and recorded as a new one.
@@ -175,9 +169,6 @@ pub fn assigned_since(
     at: Timestamp,
 ) -> Result<Option<Timestamp>, StateError> {
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-    if legacy::NO_ASSIGNMENTS.holds(rows)? {
-        return Ok(earlier::assigned_since(policy, &machine, user));
-    }
     let (computer, key) = (ComputerFacts::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
     let names = UserNames::of(rows, &policy.domains, user)?;
     Ok(computer.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
@@ -195,11 +186,6 @@ pub fn cause_for(
     at: Timestamp,
 ) -> Result<Cause, StateError> {
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-    if legacy::NO_ASSIGNMENTS.holds(rows)? {
-        return Ok(
-            earlier::assigned_since(policy, &machine, user).map_or(Cause::NoAssignment, |_| Cause::SignedIn)
-        );
-    }
     let (names, key) = (UserNames::of(rows, &policy.domains, user)?, MachineKeyState::of(rows, key.clone())?);
     ComputerFacts::read(rows, &machine, at)?.cause(rows, &names, &key)
 }
@@ -239,7 +225,7 @@ pub(crate) fn judge_or_escalate(
             _ if grounds.members.is_limited() => denied(Denial::NotInGroups, None),
             Role::SelfService => denied(Denial::NotYourMachine, None),
             _ => {
-                let refusal = Refusal::NotFound(format!("no key {} is kept", asked.key_id));
+                let refusal = Refusal::unknown_key(asked.key_id);
                 Ok((Disclosure::Denied { refusal, machine: None, is_no_fault: false }, None))
             }
         };
@@ -259,7 +245,7 @@ pub(crate) fn judge_or_escalate(
         denial.can_be_overruled() && (is_escalated || overruled.is_some_and(|earlier| earlier.covers(denial)))
     };
     let user_denial = (may_recover && must_name_user(role) && !is_assigned)
-        .then(|| deny_named_user(grounds.level, &machine, asked, reason));
+        .then(|| deny_named_user(&machine, asked, reason));
     // `NoUsers` refers the caller to the advanced help desk. Avoid that if an officer has removed a user, because the
     // person who wants the key may be that user, with a mistyped name.
     let user_denial = match user_denial {
@@ -291,9 +277,7 @@ pub(crate) fn judge_or_escalate(
         return denied(denial, Some(key.machine));
     }
     let cause = user_denial.or(limit);
-    if cause.is_none()
-        && !grounds.always_approve
-        && !requires_approval_under(rows, (grounds.policy, grounds.level), &key, asked.at)?
+    if cause.is_none() && !grounds.always_approve && !requires_approval(rows, grounds.policy, &key, asked.at)?
     {
         return Ok((Disclosure::Granted(Box::new(Granted { key, machine, approval: None })), None));
     }
@@ -339,10 +323,9 @@ impl Members {
 
 fn has_removed_user(rows: &dyn Rows, machine: &MachineRecord) -> Result<bool, StateError> {
     let access = lookup::access(rows, &machine.id)?;
-    Ok(!legacy::RIGHTS_BY_NAME.holds(rows)?
-        && access.is_some_and(|access| {
-            access.assignments.iter().any(|assignment| assignment.ended_by_officer().is_some())
-        }))
+    Ok(access.is_some_and(|access| {
+        access.assignments.iter().any(|assignment| assignment.ended_by_officer().is_some())
+    }))
 }
 
 /// Whether `approval` is for this request. The reason and the user must be the same, since they were approved
@@ -356,18 +339,10 @@ pub(crate) fn approval_matches(approval: &Approval, asked: &RevealRequest<'_>) -
 
 /// The denial for a request that names no user who gets the key. It says why the named user does not get it, and
 /// nothing about other users.
-fn deny_named_user(
-    level: FeatureLevel,
-    machine: &MachineRecord,
-    asked: &RevealRequest<'_>,
-    reason: Reason,
-) -> Denial {
+fn deny_named_user(machine: &MachineRecord, asked: &RevealRequest<'_>, reason: Reason) -> Denial {
     let role = asked.by.role;
     match asked.user {
-        _ if legacy::ONE_REFUSAL_OF_USERS.holds_at(level) => Denial::NeedsUser(role),
-        _ if reason != Reason::NoUser && !legacy::RIGHTS_BY_NAME.holds_at(level) => {
-            Denial::NotTheirs(role, reason)
-        }
+        _ if reason != Reason::NoUser => Denial::NotTheirs(role, reason),
         _ if machine.users.is_empty() => Denial::NoUsers,
         None => Denial::NoUserNamed(role),
         Some(_) => Denial::WrongUser(role),

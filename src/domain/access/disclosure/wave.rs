@@ -16,7 +16,7 @@ use crate::machines::MachineRecord;
 use crate::policy;
 use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, RowsExt as _, StateError, features};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most grants that are remembered.
 pub(crate) const GRANTS_MAX: usize = 64;
@@ -76,11 +76,10 @@ pub fn count_rotations(
 /// One sentence for each reveal limit that is reached at the time `at`. The sentences name no person.
 pub fn limits_reached(rows: &dyn Rows, at: Timestamp) -> Result<Vec<String>, StateError> {
     let (policy, is_controlled) = (policy::in_force(rows)?, approvals::is_on(rows)?);
-    let level = features::feature_level(rows)?;
+
     let reached = |person, cluster| {
         let members = Members::default();
-        let grounds =
-            RevealGrounds { policy: &policy, members, person, cluster, always_approve: false, level };
+        let grounds = RevealGrounds { policy: &policy, members, person, cluster, always_approve: false };
         let Err(Denial::Limit { which, limit, again }) = check_limits(&grounds, is_controlled, at) else {
             return None;
         };

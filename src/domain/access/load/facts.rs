@@ -18,7 +18,6 @@ use crate::keys::rotation::{MachineKeyState, is_archived, recent_keys_of};
 use crate::keys::sources::KeySources;
 use crate::keys::{self, KeyHistory, KeyRecord};
 use crate::machines::MachineRecord;
-use crate::state::features::feature_level;
 use crate::state::{Rows, StateError};
 
 impl ComputerFacts {
@@ -32,11 +31,8 @@ impl ComputerFacts {
 
     /// The facts of a computer that has been read already.
     pub fn of(rows: &dyn Rows, computer: Computer) -> Result<Self, StateError> {
-        let mut facts = Self { level: feature_level(rows)?, ..Self::of_level_12(computer) };
+        let mut facts = Self::bare(computer);
         let computer = &facts.computer;
-        if computer.is_level_12 {
-            return Ok(facts);
-        }
         let imported = Vec::from_iter(computer.current().filter(|assignment| assignment.source.is_import()));
         if !imported.is_empty() && (computer.assignments.len() > 1 || !computer.usage.lost_users.is_empty()) {
             for MachineKeyState { key, .. } in recent_keys_of(rows, &computer.machine)? {
@@ -127,7 +123,7 @@ impl PersonFacts {
                 disabled_sids.push(sid.clone());
             }
         }
-        if !computer.is_level_12 && assignments.iter().any(|assignment| assignment.source.is_import()) {
+        if assignments.iter().any(|assignment| assignment.source.is_import()) {
             for name in all_names {
                 releases.extend(released_at(rows, name)?.map(|at| (name.clone(), at)));
             }
@@ -137,7 +133,7 @@ impl PersonFacts {
 }
 
 impl<'a> KeyFacts<'a> {
-    /// The facts that the key's own two rows give. They are all that feature level 12 needs of a key that is not archived.
+    /// The facts that the key's own two rows give.
     pub(crate) fn of_record(record: &'a KeyRecord, history: &'a KeyHistory) -> Self {
         Self {
             record,

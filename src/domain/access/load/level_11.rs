@@ -41,7 +41,8 @@ pub(super) fn convert(rows: &dyn Rows, machine: &MachineRecord) -> Result<Machin
     if let Some((device, cluster)) = enrolled.as_ref().zip(cluster::lookup::cluster(rows)?) {
         let identity =
             Identity { cluster: cluster.name, role: Role::Agent, name: device.machine.to_string() };
-        access.add_device_at_level_12(rows, (device.id(), &identity), &keys, device.enrolled_at)?;
+        let (known, _) = access.first_call(rows, (device.id(), &identity), &keys, device.enrolled_at)?;
+        access.devices.push(known);
     }
     for (user, &seen) in machine.users.iter().zip(&machine.users_seen_at) {
         let reported_at =

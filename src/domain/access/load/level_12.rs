@@ -82,7 +82,7 @@ impl Computer {
     /// Repairs an erasure made at level 12, which removed the users from the erased person's rows and from all earlier
     /// rows. A row with an older key could then bring its owner back. This stores the newest of those rows again,
     /// without a name, and ends the assignments of such owners. Returns whether it has stored a row.
-    pub(crate) fn infer_erased_row(&mut self, rows: &dyn Rows, now: Timestamp) -> Result<bool, StateError> {
+    pub fn infer_erased_row(&mut self, rows: &dyn Rows, now: Timestamp) -> Result<bool, StateError> {
         let (placeholders, others): (Vec<_>, Vec<_>) =
             self.imports.iter().partition(|row| row.import == FORGOTTEN);
         // The erasure kept two times. Only one that is the date of a key can outdate a row; a sign-in time cannot.

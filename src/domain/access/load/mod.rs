@@ -15,7 +15,6 @@ use crate::access::computer::Computer;
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Usage;
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::policy::PreparedUserRules;
 use crate::state::growth::AddedRow as _;
@@ -70,12 +69,8 @@ impl Computer {
         let mut computer = Self {
             usage: Usage::none(access.machine.clone()),
             released: access,
-            is_level_12: legacy::RIGHTS_BY_NAME.holds(rows)?,
             rules: PreparedUserRules::in_force(rows)?,
         };
-        if computer.is_level_12 {
-            return Ok(computer);
-        }
         match usage {
             Some(usage) => computer.usage = usage,
             None => {

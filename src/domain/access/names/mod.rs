@@ -34,10 +34,8 @@ use strongroom_values::typed::{is_same_in_lower_case, lower};
 use crate::access::records::labels::has;
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
-use crate::legacy;
 use crate::machines::{self, MachineRecord};
 use crate::policy::{self, Domains, Operation, allows};
-use crate::state::features::{self, FeatureLevel};
 use crate::state::rows::row;
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -109,11 +107,9 @@ impl MachineName {
     }
 
     /// The index row that finds the computer under the `name` that its device or an import uses. `None` if that is the
-    /// host name in its id, or if nodes at `level` would not write such a row.
-    pub fn reported(machine: &MachineId, name: &str, level: FeatureLevel) -> Option<Self> {
-        let name =
-            if legacy::NO_NAMES_WITH_SPACES.holds_at(level) { name.parse() } else { MachineId::called(name) };
-        let name = name.ok()?;
+    /// host name in its id.
+    pub fn reported(machine: &MachineId, name: &str) -> Option<Self> {
+        let name = MachineId::called(name).ok()?;
         let (host, id_host) = (name.parts().0, machine.parts().0);
         (!is_same_in_lower_case(host, id_host)).then(|| Self::new(machine, host, true))
     }
@@ -209,14 +205,10 @@ fn choose_among(
         return Ok(NamedMachine::Known(candidates[index].clone()));
     }
     // No candidate is in this domain. One whose id has no domain may still be meant, if its domain is unknown.
-    match candidates.iter().position(|id| id.parts().1.is_empty()) {
-        Some(bare) if domains[bare].is_empty() => {
-            return Ok(NamedMachine::OfNewDomain(candidates[bare].clone()));
-        }
-        None if legacy::NEWCOMER_TAKES_NAME.holds(rows)? => {
-            return Ok(NamedMachine::New(name.clone()));
-        }
-        _ => {}
+    if let Some(bare) = candidates.iter().position(|id| id.parts().1.is_empty())
+        && domains[bare].is_empty()
+    {
+        return Ok(NamedMachine::OfNewDomain(candidates[bare].clone()));
     }
     let id = if name.parts().1.is_empty() { name.in_domain(domain) } else { name.clone() };
     Ok(if machines::lookup::machine(rows, &id)?.is_some() {
@@ -281,9 +273,6 @@ pub fn speaks_for(
     if by.role != Role::Agent || by.name == machine.as_str() {
         return Ok(true);
     }
-    if legacy::EXACT_MACHINE_NAMES.holds(rows)? {
-        return Ok(false);
-    }
     let Ok(agent_id) = MachineId::try_from(by.name.clone()) else { return Ok(false) };
     Ok(match resolve(rows, &agent_id, "")? {
         NamedMachine::Known(id) | NamedMachine::OfNewDomain(id) => id == resolve(rows, machine, "")?.id(),
@@ -347,14 +336,9 @@ pub fn with_domain(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineId>,
 
 /// The index rows that find a computer under the names that its device and an import use.
 pub fn reported_names(rows: &dyn Rows, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
-    let level = features::feature_level(rows)?;
     let reported = machines::lookup::compliance(rows, id)?.map(|record| record.report.name);
     let imported = machines::lookup::inventory(rows, id)?.map(|record| record.description.name);
-    Ok(reported
-        .into_iter()
-        .chain(imported)
-        .filter_map(|name| MachineName::reported(id, &name, level))
-        .collect())
+    Ok(reported.into_iter().chain(imported).filter_map(|name| MachineName::reported(id, &name)).collect())
 }
 
 /// Whether both names mean the same domain. A short name, such as `CORP`, matches the first label of a long one, and

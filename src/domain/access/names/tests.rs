@@ -5,7 +5,6 @@ use super::*;
 use crate::machines::inventory::InventoryRecord;
 use crate::policy::PolicyRecord;
 use crate::state::StateExt as _;
-use crate::state::features::FeatureLevelRecord;
 use crate::state::memory::Memory;
 use crate::testing::identity;
 
@@ -120,8 +119,7 @@ fn a_search_finds_a_machine_by_its_reported_name_and_by_its_netbios_name() {
         ("DESK", "north.example"),
         ("DESK.south.example", ""),
     ]);
-    let told =
-        MachineName::reported(&id("5CG1234XYZ"), "Anna-PC.corp.example", FeatureLevel::MACHINES).unwrap();
+    let told = MachineName::reported(&id("5CG1234XYZ"), "Anna-PC.corp.example").unwrap();
     state.put(&told);
     let finds = |name: &str| -> Vec<String> {
         find_by_name(&state, &id(name)).unwrap().into_iter().map(String::from).collect()
@@ -134,12 +132,10 @@ fn a_search_finds_a_machine_by_its_reported_name_and_by_its_netbios_name() {
     assert_eq!(finds("desk.south.example"), ["DESK.south.example"]);
     // But no key is stored by such a name.
     assert_eq!(resolve(&state, &id("ANNA-PC"), "").unwrap(), NamedMachine::New(id("ANNA-PC")));
-    let level = FeatureLevel::SPOKEN_NAMES;
-    assert_eq!(MachineName::reported(&id("PC-1"), "pc-1", level), None);
-    assert_eq!(MachineName::reported(&id("PC-1"), "no/name", level), None);
-    let spoken = |level| MachineName::reported(&id("C02MADEUP001"), "Anna\u{2019}s MacBook Pro", level);
-    assert_eq!(spoken(level).unwrap().host, "anna's-macbook-pro");
-    assert_eq!(spoken(FeatureLevel::MACHINES), None);
+    assert_eq!(MachineName::reported(&id("PC-1"), "pc-1"), None);
+    assert_eq!(MachineName::reported(&id("PC-1"), "no/name"), None);
+    let spoken = MachineName::reported(&id("C02MADEUP001"), "Anna\u{2019}s MacBook Pro");
+    assert_eq!(spoken.unwrap().host, "anna's-macbook-pro");
 }
 
 #[test]
@@ -158,15 +154,14 @@ fn a_machine_without_a_domain_is_called_by_its_name_alone() {
 
 #[test]
 fn an_agent_speaks_for_its_own_machine_only_by_whatever_name() {
-    let mut state = known(&[("PC-1", "corp.example"), ("PC-2", "")]);
+    let state = known(&[("PC-1", "corp.example"), ("PC-2", "")]);
     let speaks = |state: &Memory, role, name, machine| {
         let operations = [Operation::Escrow, Operation::ReportCompliance];
         operations.map(|operation| speaks_for(state, &identity(role, name), operation, &id(machine)).unwrap())
     };
-    // Older releases know each by its id alone, and all must agree.
+
     assert_eq!(speaks(&state, Role::Agent, "PC-1", "PC-1"), [true; 2]);
-    assert_eq!(speaks(&state, Role::Agent, "pc-1", "PC-1"), [false; 2]);
-    state.put(&FeatureLevelRecord { level: FeatureLevel::MACHINES, raised_at: Timestamp(1) });
+
     for (name, machine, may) in [
         ("pc-1", "PC-1", true),
         ("pc-1.corp.example", "PC-1", true),

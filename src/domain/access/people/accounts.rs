@@ -164,8 +164,9 @@ impl ImportedAccount {
             .max_by_key(|entry| (entry.source == NameSource::SignIn, !entry.name.is_sid()))
             .map_or(&ended.name, |entry| &entry.name);
         Some(Refusal::Denied(format!(
-            "the account {} has ended, and this may be another one. If it is the same person, enable that account{expiry} by a row \
-             that {proof}; otherwise an officer runs `strongroom person release '{released}'`",
+            "the account {} is disabled or deleted, and this row may describe a different person with the \
+             same name. If it is the same person, import a row that enables the account{expiry} and that \
+             {proof}. Otherwise an officer runs `strongroom person release '{released}'`",
             ended.name
         )))
     }

@@ -81,7 +81,8 @@ impl Disabled {
     /// The refusal of a disabled caller.
     pub fn refusal() -> Refusal {
         Refusal::Denied(
-            "your account is disabled or expired in the directory: once it is enabled there, the next import ends this"
+            "your account is disabled or expired in the directory. Once it is enabled there, access returns \
+             with the next directory import"
                 .to_owned(),
         )
     }

@@ -27,7 +27,6 @@ use self::accounts::ImportedAccount;
 use self::leavers::Disabled;
 use crate::access::credentials::source::Subject;
 use crate::access::records::assignments::Assignment;
-use crate::legacy;
 use crate::policy::Domains;
 use crate::state::rows::row;
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -306,7 +305,10 @@ impl Person {
         let Some(first) = names.first().filter(|_| names.len() <= STATED_NAMES_MAX) else {
             return Ok((
                 None,
-                Some(Invalid::new("names", format!("1 to {STATED_NAMES_MAX} of them")).into()),
+                Some(
+                    Invalid::new("names", format!("The list must have 1 to {STATED_NAMES_MAX} entries."))
+                        .into(),
+                ),
             ));
         };
         let before = Self::described_by(rows, names)?;
@@ -335,9 +337,7 @@ impl Person {
         }
         if is_enabled && !is_of_directory {
             // A table with one name per person says nothing about their other names.
-            let keeps_other_names = !legacy::ROWS_REPLACE_ALL_NAMES.holds(rows)?;
-            let is_kept =
-                |entry: &PersonName| keeps_other_names && (names.len() == 1 || entry.until.is_some());
+            let is_kept = |entry: &PersonName| names.len() == 1 || entry.until.is_some();
             person.names.retain(|entry| {
                 entry.source != NameSource::Import || names.contains(&entry.name) || is_kept(entry)
             });
@@ -404,7 +404,9 @@ impl Person {
 /// The refusal of a name that another person holds.
 pub fn taken(name: &UserName) -> Refusal {
     Refusal::Denied(format!(
-        "the name {name} belongs to another account: an officer can free it with `strongroom person release`"
+        "the name {name} is recorded for a different account. If that account no longer exists, an officer \
+         can free the name with `strongroom person release '{name}'`, which also unassigns that account's \
+         computers"
     ))
 }
 

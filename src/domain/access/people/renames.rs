@@ -24,7 +24,7 @@ impl ImportedAccount {
     /// it. An officer must then assign the computers that have only the old name again, and release that name so that
     /// its next holder does not inherit them.
     ///
-    /// The service calls this and records the answer in the command, so the test can change without a feature level.
+    /// The service calls this and records the answer in the command.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.

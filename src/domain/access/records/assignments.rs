@@ -7,11 +7,6 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
 use strongroom_values::named;
 
-use crate::machines::USERS_PER_MACHINE_MAX;
-
-/// Most assignments of a computer up to feature level 12, including the ended ones.
-pub const ASSIGNMENTS_MAX: usize = USERS_PER_MACHINE_MAX;
-
 /// The link between a person and a computer.
 ///
 /// For example, Ada signs in on 1 May while her laptop is offline, the report arrives on 3 May, and she signs in again
@@ -32,7 +27,7 @@ pub struct Assignment {
     pub rights_from: Timestamp,
     /// When and why the assignment ended; `None` while it is current.
     pub end: Option<(Timestamp, EndCause)>,
-    /// The source still names the user: no later report or import has left the user out. From feature level 13 on, no
+    /// The source still names the user: no later report or import has left the user out. No
     /// import clears this flag after an officer has removed the user.
     pub is_still_named: bool,
 }
@@ -113,7 +108,8 @@ impl AssignedBy {
         matches!(self, Self::Officer(_))
     }
 
-    pub(crate) fn is_import(&self) -> bool {
+    /// Whether an import has made the assignment.
+    pub fn is_import(&self) -> bool {
         matches!(self, Self::Import { .. })
     }
 }
@@ -163,7 +159,7 @@ impl Assignment {
     }
 
     /// Whether an import made the assignment, and later imports no longer continue it.
-    pub(crate) fn is_replaced(&self) -> bool {
+    pub fn is_replaced(&self) -> bool {
         self.source.is_import() && !self.is_still_named
     }
 

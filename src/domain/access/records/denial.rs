@@ -1,6 +1,4 @@
 //! The denials of a reveal, their texts and their causes.
-//!
-//! The texts are hashed into the audit chain. Only a new feature level may change one.
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{RequestId, Role, Timestamp};
@@ -20,27 +18,43 @@ pub const DENIALS_PER_HOUR_MAX: u32 = 100;
 #[serde(deny_unknown_fields)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum Denial {
-    #[error("role {0} may not reveal keys")]
+    #[error(
+        "the role {0} may not reveal keys. Use a profile with another role, or ask a colleague who has one"
+    )]
     Role(Role),
-    #[error("role {0} may not reveal secrets of kind {1}")]
+    #[error(
+        "the role {0} may not reveal secrets of kind {1}. Use a profile with another role, or ask a \
+         colleague who has one"
+    )]
     Kind(Role, SecretKind),
     #[error(
         "this machine is reported lost, so role self-service may not reveal its keys: call the help desk"
     )]
     Lost,
-    #[error("there is no key of this id on a machine that you are recorded as a user of")]
+    #[error(
+        "no key with this ID belongs to a computer that you are a user of. Check the ID, or call the help \
+         desk"
+    )]
     NotYourMachine,
-    #[error("there is no key of this id in your groups")]
+    #[error(
+        "no key with this ID belongs to a computer in your groups. Check the ID, or ask a help desk that \
+         serves all computers"
+    )]
     NotInGroups,
-    #[error("this key also opens a machine that is not in your groups: ask a desk that has all machines")]
+    #[error(
+        "this key also unlocks a computer that is not in your groups. Ask a help desk that serves all \
+         computers"
+    )]
     AlsoOutsideGroups,
-    #[error(r"role {0} reveals a key only to a user of its machine, named as DOMAIN\NAME")]
+    #[error("The role {0} can reveal a key only to a user of its computer")]
     NeedsUser(Role),
-    #[error("no user was named: {}", Self::NeedsUser(*.0))]
+    #[error(
+        "the role {0} can reveal a key only to a user of its computer. Give the caller's user name, as DOMAIN\\NAME"
+    )]
     NoUserNamed(Role),
-    #[error("the user who was named is not on record for this machine: {}", Self::NeedsUser(*.0))]
+    #[error("the user who was named is not on record for this machine. {}", Self::NeedsUser(*.0))]
     WrongUser(Role),
-    #[error("the user who was named {}: {}", .1, Self::NeedsUser(*.0))]
+    #[error("the user who was named {}. {}", .1, Self::NeedsUser(*.0))]
     NotTheirs(Role, Reason),
     #[error(
         "no user is on record for this machine yet, so role helpdesk cannot reveal its keys: ask somebody with the \
@@ -54,14 +68,21 @@ pub enum Denial {
     )]
     Limit { which: Limit, limit: u32, again: Timestamp },
     #[error(
-        "{DENIALS_PER_HOUR_MAX} of your requests came to nothing within an hour: this one was not looked at; the next one is at {again}"
+        "your account is blocked because {DENIALS_PER_HOUR_MAX} of its requests were refused or not \
+         approved within an hour; the next one is possible at {again}"
     )]
     TooManyDenials { again: Timestamp },
-    #[error("the node did not say how this agent or importer has proved its name: try again")]
+    #[error(
+        "the node did not pass on how the caller authenticated, so nothing was changed. Try again. If it \
+         happens again, report it as a bug"
+    )]
     NoCredential,
-    #[error("another person must approve this: request {request}, until {until}")]
+    #[error("another person must approve this: request {request}, which expires at {}", .until.minute())]
     Waits { request: RequestId, until: Timestamp },
-    #[error("too many requests wait for a second person already: have some of them decided")]
+    #[error(
+        "too many requests are waiting for approval. Ask an officer to approve or deny some of them, and \
+         try again"
+    )]
     QueueFull,
 }
 
@@ -170,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_denial_has_the_cause_that_its_released_text_gives() {
+    fn each_denial_has_the_cause_that_its_text_gives() {
         let (role, again) = (Role::Helpdesk, Timestamp(1_700_000_000_000));
         for (denial, cause) in [
             (Denial::Role(role), DenialCause::Role),
@@ -189,6 +210,26 @@ mod tests {
         ] {
             assert_eq!(DenialCause::of(&denial.to_string()), Some(cause), "{denial}");
             assert_eq!([denial.cause(), DenialCause::from_code(&cause.code())], [Some(cause); 2]);
+        }
+    }
+
+    #[test]
+    fn a_denial_in_the_trail_of_an_earlier_release_keeps_its_cause() {
+        for (text, cause) in [
+            ("role auditor may not reveal keys", DenialCause::Role),
+            ("there is no key of this id on a machine that you are recorded as a user of", DenialCause::User),
+            (
+                r"role helpdesk reveals a key only to a user of its machine, named as DOMAIN\NAME",
+                DenialCause::User,
+            ),
+            ("there is no key of this id in your groups", DenialCause::Scope),
+            (
+                "100 of your requests came to nothing within an hour: this one was not looked at; the next one is \
+                 at 1970-01-01T00:00:01Z",
+                DenialCause::Limit(Timestamp(1_000)),
+            ),
+        ] {
+            assert_eq!(DenialCause::of(text), Some(cause), "{text}");
         }
     }
 }

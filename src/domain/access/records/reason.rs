@@ -1,6 +1,4 @@
 //! Why a person does or does not get a key.
-//!
-//! The texts of refusals are hashed into the audit chain. Only a new feature level may change one.
 
 use std::fmt;
 

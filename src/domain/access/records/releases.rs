@@ -24,8 +24,10 @@ const REHIRED: u64 = 25;
 
 /// How the cluster has found a release that it had not stored. Each value is a further kind of [`Decision`].
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum FoundBy {
+pub enum FoundBy {
+    /// In the data of a lost history.
     Salvage = 14,
+    /// In the audit trail of 0.2.0.
     Upgrade = 15,
 }
 
@@ -92,7 +94,7 @@ pub fn released_at(rows: &dyn Rows, name: &UserName) -> Result<Option<Timestamp>
     NameDigest::of(name).released_at(rows)
 }
 
-/// A time since which every release is known to be stored: when the feature level was last raised.
+/// A time since which every release is known to be stored: when the cluster was created, or upgraded from 0.2.0 or earlier.
 pub fn recorded_since(rows: &dyn Rows) -> Result<Timestamp, StateError> {
     Ok(rows.row::<FeatureLevelRecord>(ONLY_ROW)?.map(|level| level.raised_at).unwrap_or_default())
 }
@@ -115,7 +117,7 @@ pub(crate) fn note_freed(state: &mut dyn State, names: &[UserName], at: Timestam
 }
 
 /// Like [`note`], for a release at the time `at` that an upgrade or a salvage finds only `now`.
-pub(crate) fn note_late(
+pub fn note_late(
     state: &mut dyn State,
     names: &[UserName],
     at: Timestamp,
@@ -166,7 +168,7 @@ pub(crate) fn forget(state: &mut dyn State, names: &[UserName], at: Timestamp) {
 
 /// Records the users who [may return](may_return), skipping the assignments that are unchanged from `before`. No index
 /// lists the user of an ended assignment, so an officer could not release such a name otherwise.
-pub(crate) fn note_former_users(
+pub fn note_former_users(
     state: &mut dyn State,
     assignments: &[Assignment],
     before: &[Assignment],

@@ -110,13 +110,21 @@ impl LostRename {
         let Self { from, to, .. } = self;
         let why = if self.is_of_guess {
             format!(
-                "an import took {from} and {to} for one, and that is taken back. If the next import leaves this doubt, sort \
-                 the record. {HOW_TO_REVIEW}"
+                "the record {machine} may hold two computers, because an import treated {from} and {to} as \
+                 one, and that import was undone or corrected. Import a current list of your computers, and \
+                 try again. If this error remains"
             )
         } else {
-            format!("a rename, purge or move was lost: {}", advice(from, to))
+            format!(
+                "the cluster was restored from a backup, which lost a later change to {machine}, such as a \
+                 new name. Its record may hold two computers' keys now. First, {}. If that does not apply \
+                 or this error remains",
+                repetition(from, to)
+            )
         };
-        Refusal::Conflict(format!("{machine} may hold two computers, because {why}"))
+        Refusal::Conflict(format!(
+            "{why}, follow \"A record may hold two computers\" in the manual (reference/records.md)"
+        ))
     }
 
     /// Whether both entries describe the same change, ignoring `at` and `is_taken`.
@@ -207,7 +215,12 @@ impl Renames {
 
 /// The instructions with which an officer ends the doubt.
 pub(crate) fn advice(from: &MachineId, to: &MachineId) -> String {
-    let repeat = if from == to {
+    format!("{}. If the salvage still lists this, sort the record. {HOW_TO_REVIEW}", repetition(from, to))
+}
+
+/// How an officer repeats the lost change.
+fn repetition(from: &MachineId, to: &MachineId) -> String {
+    if from == to {
         format!(
             "if a computer called {from} is in use, run `strongroom machine reactivate {from}`. Otherwise two officers run \
              `strongroom machine purge {from}`"
@@ -217,6 +230,5 @@ pub(crate) fn advice(from: &MachineId, to: &MachineId) -> String {
             "check that this computer is called {to} now, and that no other is called {from}. If so, run \
              `strongroom machine rename {from} {to}`"
         )
-    };
-    format!("{repeat}. If the salvage still lists this, sort the record. {HOW_TO_REVIEW}")
+    }
 }

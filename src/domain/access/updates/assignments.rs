@@ -45,9 +45,6 @@ impl Computer {
         cause: EndCause,
         should_end: impl Fn(&Assignment) -> bool,
     ) {
-        if self.is_level_12 {
-            return self.released.end_with_names_of_report(at, cause, should_end);
-        }
         let others = self.assignments_of_same_accounts(|old| old.end.is_none() && should_end(old));
         self.end(at, cause, |old| should_end(old) || others.contains(old));
     }
@@ -69,9 +66,6 @@ impl Computer {
 
     /// Drops the accounts and assignments that exceed the limits.
     pub(crate) fn bound_assignments(&mut self) {
-        if self.is_level_12 {
-            return self.released.bound_at_level_12();
-        }
         while let Some(device) = self.device_to_trim() {
             let primary = self.primary_users(device).into_iter().cloned().collect::<Vec<_>>();
             let accounts = &mut self.usage.entry(device).accounts;

@@ -32,9 +32,6 @@ impl Computer {
         serial: &MachineId,
         is_import: bool,
     ) -> bool {
-        if self.is_level_12 {
-            return self.accepts_serial(device, serial);
-        }
         if device.is_some() {
             self.usage.entry(device).serial = Some(serial.clone());
         }

@@ -10,13 +10,11 @@
 //! | `assignments` | ends assignments, and limits their number |
 //! | `key_marks` | marks keys as proved, withheld, closed and so on |
 //! | `labels` | the names, serial number, OU and TPM state |
-//! | `level_12` | the rules of feature level 12, where they differ |
 
 pub(crate) mod agent;
 pub(crate) mod assignments;
 pub(crate) mod import;
 pub(crate) mod key_marks;
 pub(crate) mod labels;
-pub(crate) mod level_12;
 pub(crate) mod officer;
 pub(crate) mod salvage;

@@ -37,8 +37,10 @@ pub(crate) fn ask(
     let mut others = lookup::approvals(context.state, context.at)?;
     others.retain(|other| other.key_id != key.id || other.asked_by.person() != context.by().person());
     if others.len() >= APPROVALS_MAX {
-        let why =
-            format!("{APPROVALS_MAX} reveals wait for a second person already: have some of them decided");
+        let why = format!(
+            "{APPROVALS_MAX} key requests are waiting for approval, which is the limit. Ask an approver \
+                 to approve or deny some of them, and try again"
+        );
         return Ok(Err(Refusal::Conflict(why)));
     }
     let approval = Approval {
@@ -165,7 +167,11 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, decide: &DecideApproval) -> 
         }
     };
     if decide.granted && crate::policy::in_force(context.state)?.grants(&approval) {
-        return Err(Refusal::Conflict(format!("reveal {} is approved already", approval.id)).into());
+        return Err(Refusal::Conflict(format!(
+            "request {} is already approved. The person who asked can now fetch the key",
+            approval.id
+        ))
+        .into());
     }
     context.audit(AuditEvent::ApprovalDecided {
         approval: approval.id,
@@ -184,7 +190,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, decide: &DecideApproval) -> 
 }
 
 fn check_approver(context: &ApplyContext<'_>) -> Result<Result<(), Refusal>, StateError> {
-    let checked = context.check_role_or_member(Operation::Approve, "does not approve reveals");
+    let checked = context.check_role_or_member(Operation::Approve, "approve reveals");
     checked.map_or_else(|error| error.into_refusal().map(Err), |()| Ok(Ok(())))
 }
 

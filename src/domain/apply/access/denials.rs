@@ -16,7 +16,6 @@ use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::latest::AddedEvent;
-use crate::legacy;
 use crate::policy::{Operation, is_second};
 use crate::reports::lookup;
 use crate::state::growth::Grown;
@@ -32,18 +31,24 @@ pub(crate) fn check_not_blocked(context: &mut ApplyContext<'_>) -> Result<(), Ap
 
 /// Unblocks the person called `name` by clearing their count of denials. Nobody can unblock themselves.
 pub(crate) fn lift(context: &mut ApplyContext<'_>, name: &str) -> Result<Reply, ApplyError> {
-    context.check_role_or_member(Operation::ManageAccess, "does not lift blocks")?;
+    context.check_role_or_member(Operation::ManageAccess, "lift blocks")?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
     let name = person_of(&name.trim().replace('\\', "/"));
     if !is_second(context.by(), &name) {
-        return Err(Refusal::Denied("nobody lifts their own block".to_owned()).into());
+        return Err(
+            Refusal::Denied("you cannot unblock your own account. Ask another officer".to_owned()).into()
+        );
     }
     second::check_credential(context.state, &context.command.source)??;
     let tally = lookup::denials(context.state, &name)?;
     if limit_denials(&tally.slots, context.at).is_ok() {
-        return Err(Refusal::NotFound("nobody of that name is blocked".to_owned()).into());
+        return Err(Refusal::NotFound(
+            "no account with that name is blocked. Check the name; the block may also have expired"
+                .to_owned(),
+        )
+        .into());
     }
     context.state.delete::<DenialTally>(&tally.key());
     context.audit(Grown::Added(AddedEvent::BlockLifted { name }));
@@ -79,9 +84,6 @@ pub(crate) fn count_unavoidable(context: &mut ApplyContext<'_>) -> Result<bool, 
 
 /// Counts a denial that was audited.
 pub(crate) fn count(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
-    if legacy::NO_TALLIES.holds(context.state)? {
-        return Ok(());
-    }
     let mut tally = lookup::denials(context.state, &context.by().person())?;
     tally.slots.count(context.at);
     tally.unrecorded = 0;

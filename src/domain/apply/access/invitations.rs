@@ -26,7 +26,6 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::cluster::{ClusterRecord, NODES_MAX};
 use crate::command::Reply;
-use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::{ONLY_ROW, number_key};
@@ -47,7 +46,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, action: &InvitationAction) -
             let invitation = find_invitation(context, *id)?;
             if context.by().role != Role::Officer {
                 let operation = invitation.invitee.operation();
-                context.check_role_or_member(operation, "may not withdraw this invitation")?;
+                context.check_role_or_member(operation, "withdraw this invitation")?;
             }
             withdraw(context, invitation)?;
         }
@@ -79,7 +78,11 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, action: &InvitationAction) -
 pub(crate) fn check_profile(state: &dyn Rows, id: DeviceId, by: &Identity) -> Result<(), ApplyError> {
     match ProfileRecord::read(state, id)? {
         Some(_) => Ok(()),
-        None => Err(Refusal::Denied(format!("the access of {} is revoked", by.name)).into()),
+        None => Err(Refusal::Denied(format!(
+            "the access of {} has been revoked. Ask an officer for a new invitation",
+            by.name
+        ))
+        .into()),
     }
 }
 
@@ -92,11 +95,15 @@ fn invite(
     if context.by().role == Role::Node {
         calling_node(context)?;
     } else {
-        context.check_role(invitee.operation(), "may not make this invitation")?;
+        context.check_role(invitee.operation(), "make this invitation")?;
     }
     if let Some(existing) = context.state.row::<InvitationRecord>(&id.row_key())? {
         let is_retry = (&existing.invitee, &existing.created_by) == (invitee, context.by());
-        return if is_retry { Ok(()) } else { Err(conflict(format!("invitation {id} exists already"))) };
+        return if is_retry {
+            Ok(())
+        } else {
+            Err(conflict(format!("invitation {id} already exists. Create another one")))
+        };
     }
     check_range("hours", hours, INVITATION_HOURS_MAX)?;
     check_invitee(context, invitee)?;
@@ -128,8 +135,10 @@ fn check_invitee(context: &ApplyContext<'_>, invitee: &Invitee) -> Result<(), Ap
             for role in roles {
                 Identity::new(context.by().cluster.clone(), *role, name)?;
                 if groups.is_limited() && !SCOPED_ROLES.contains(role) {
-                    let expected =
-                        format!("left out for the role {role}: only a help desk can be limited to groups");
+                    let expected = format!(
+                        "Only help desk roles can be limited to groups. Invite the role {role} without \
+                             a group."
+                    );
                     return Err(Invalid::new("group", expected).into());
                 }
             }
@@ -139,7 +148,10 @@ fn check_invitee(context: &ApplyContext<'_>, invitee: &Invitee) -> Result<(), Ap
         Invitee::Nodes { count, seat: Seat::Replaces(old) } => {
             check_range("nodes", *count, 1)?;
             if lookup::node(context.state, *old)?.is_none() || lookup::has_departed(context.state, *old)? {
-                return Err(Refusal::NotFound(format!("node {old} is not a member")).into());
+                return Err(Refusal::NotFound(format!(
+                    "node {old} is not a member of the cluster. `strongroom member list` shows the members"
+                ))
+                .into());
             }
         }
         Invitee::Nodes { count, .. } => check_range("nodes", *count, NODES_PER_INVITATION_MAX)?,
@@ -156,11 +168,8 @@ fn delete_oldest_if_full(context: &mut ApplyContext<'_>) -> Result<(), ApplyErro
     }
     invitations.order_by_key(|invitation| invitation.created_at);
     // Keep the invitation of the profile that `setup` created: nothing else distinguishes that profile from others.
-    if !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
-        let setup_profiles = profiles_of_setup(context.state)?;
-        invitations
-            .retain(|invitation| setup_profiles.iter().all(|profile| profile.invitation != invitation.id));
-    }
+    let setup_profiles = profiles_of_setup(context.state)?;
+    invitations.retain(|invitation| setup_profiles.iter().all(|profile| profile.invitation != invitation.id));
     for invitation in invitations {
         if invitation.end(context.state, context.at)?.is_some() {
             context.state.delete::<InvitationRecord>(&invitation.key());
@@ -168,21 +177,24 @@ fn delete_oldest_if_full(context: &mut ApplyContext<'_>) -> Result<(), ApplyErro
         }
     }
     Err(conflict(format!(
-        "{INVITATIONS_MAX} invitations are open: end some with `strongroom access withdraw`"
+        "{INVITATIONS_MAX} invitations are open, which is the limit. Find unused ones with `strongroom \
+         access list`, and cancel them with `strongroom access withdraw ID`"
     )))
 }
 
 fn approve(context: &mut ApplyContext<'_>, id: RequestId) -> Result<(), ApplyError> {
-    const SELF_APPROVAL: &str = "nobody approves an invitation by or for themselves";
-    context.check_role_or_member(Operation::ManageAccess, "does not approve invitations")?;
+    const SELF_APPROVAL: &str =
+        "you cannot approve an invitation that you created or that is for you. Ask another officer";
+    context.check_role_or_member(Operation::ManageAccess, "approve invitations")?;
     let (invitation, by) = (find_invitation(context, id)?, context.by());
     context.check_second(&invitation.created_by, SELF_APPROVAL)?;
     if by.role != Role::Node && invitation.invitee.is_person(&by.name) {
         return Err(Refusal::Denied(SELF_APPROVAL.to_owned()).into());
     }
     if invitation.waits_for_key(context.state)? {
-        let why = "two-person control approves the key that comes with a token, not the token: once its holder has run `login` \
-                   or `join`, compare the key in `strongroom approval list`, and grant that request";
+        let why = "with two-person control on, an invitation is approved after it is used. Wait until its holder \
+             has run `login` or `join`, compare the key fingerprint in `strongroom approval list`, and \
+             approve that request";
         return Err(conflict(why.to_owned()));
     }
     if invitation.approved_by.is_none() {
@@ -229,7 +241,8 @@ fn redeem(
                 Some(existing) if existing.invitation == id => return Ok(()),
                 Some(existing) if existing.name != *name => {
                     return Err(conflict(format!(
-                        "this profile belongs to {}: log in to another one",
+                        "this profile belongs to {}. To log in as somebody else, name another folder with \
+                         --profile",
                         existing.name
                     )));
                 }
@@ -237,7 +250,13 @@ fn redeem(
                 Some(_) => {}
                 None if context.state.rows::<ProfileRecord>(&[], None, PROFILES_MAX)?.len()
                     < PROFILES_MAX => {}
-                None => return Err(conflict(format!("there are {PROFILES_MAX} profiles: revoke some"))),
+                None => {
+                    return Err(conflict(format!(
+                        "the cluster has {PROFILES_MAX} staff profiles, which is the limit. Find people who no \
+                     longer need access with `strongroom access list`, and remove them with `strongroom \
+                     access revoke NAME`"
+                    )));
+                }
             }
             check_usable(context, &invitation, public_key, "")?;
             // Losing a role counts as a revocation, so the person's two-person requests and approvals are cancelled.
@@ -292,7 +311,9 @@ fn register_joining_node(
     let id = match existing {
         Some(node) if lookup::has_departed(context.state, node.id)? => {
             return Err(conflict(format!(
-                "this host was node {}, which was removed: empty its data directory",
+                "this host was node {}, which was removed from the cluster. Before it joins again, move its \
+                 data directory (data_dir in node.toml) aside, and keep it until `strongroom salvage` has \
+                 checked it for keys",
                 node.id
             )));
         }
@@ -323,7 +344,7 @@ fn register_joining_node(
 }
 
 fn revoke_person(context: &mut ApplyContext<'_>, name: &str) -> Result<(), ApplyError> {
-    context.check_role(Operation::ManageAccess, "does not revoke access")?;
+    context.check_role(Operation::ManageAccess, "revoke access")?;
     let has_token = |invitation: &InvitationRecord| is_token_of(invitation, name);
     // This also covers a person who has no profile and signs in another way.
     let had_consents = !name.contains('/') && endings::end_consents_of(context, &person_of(name))?;
@@ -334,8 +355,9 @@ fn revoke_person(context: &mut ApplyContext<'_>, name: &str) -> Result<(), Apply
         context.audit(AuditEvent::AccessRevoked { name: name.to_lowercase(), profiles: 0 });
         return Ok(());
     }
-    let why =
-        "nobody of that name was invited; revoke a certificate of another CA with `strongroom cert revoke`";
+    let why = "nobody with that name was invited. Check the name with `strongroom access list`. If the person's \
+         certificate was issued by hand, revoke it with `strongroom cert revoke --dir CA_FOLDER --file \
+         PROFILE_FOLDER`";
     Err(Refusal::NotFound(why.to_owned()).into())
 }
 
@@ -406,15 +428,18 @@ pub(crate) fn end_access(
 /// Revokes the key of a node that is not a member. Also revokes the profiles that the node has invited, because `setup`
 /// leaves one on the node's host.
 fn revoke_node(context: &mut ApplyContext<'_>, id: NodeId) -> Result<(), ApplyError> {
-    context.check_role_or_member(Operation::ChangeMembership, "does not revoke nodes")?;
+    context.check_role_or_member(Operation::ChangeMembership, "revoke nodes")?;
     let Some(node) = context.state.row::<NodeKeyRecord>(&number_key(id))? else {
         let why = format!(
-            "the cluster has no key of node {id}; revoke a certificate of another CA with `strongroom cert revoke`"
+            "the cluster has no record of a certificate for node {id}. Check the node ID. If its \
+             certificate was issued by hand, revoke it with `strongroom cert revoke`"
         );
         return Err(Refusal::NotFound(why).into());
     };
     if lookup::node(context.state, id)?.is_some() && !lookup::has_departed(context.state, id)? {
-        return Err(conflict(format!("node {id} is a member: run `strongroom member remove {id}` first")));
+        return Err(conflict(format!(
+            "node {id} is still a member of the cluster. Run `strongroom member remove {id}` first"
+        )));
     }
     let (name, sequence_before) = (format!("node {id}"), context.heads.audit.sequence);
     endings::end_consents(context, &|by| by.node_id() == Some(id))?;
@@ -440,19 +465,34 @@ fn calling_node(context: &ApplyContext<'_>) -> Result<NodeKeyRecord, ApplyError>
                 joining: None,
             }))
         }
-        _ => Err(Refusal::Denied("only a member of the cluster may do this".to_owned()).into()),
+        _ => Err(Refusal::Denied(
+            "only a node of the cluster may do this. Run the command on a node that is a member".to_owned(),
+        )
+        .into()),
     }
 }
 
 fn find_invitation(context: &ApplyContext<'_>, id: RequestId) -> Result<InvitationRecord, ApplyError> {
-    let unknown = || Refusal::NotFound(format!("there is no invitation {id}")).into();
+    let unknown = || {
+        Refusal::NotFound(format!(
+            "there is no invitation with the ID {id}. `strongroom access list` shows the open invitations"
+        ))
+        .into()
+    };
     context.state.row(&id.row_key())?.ok_or_else(unknown)
 }
 
 fn check_open(context: &ApplyContext<'_>, invitation: &InvitationRecord) -> Result<(), ApplyError> {
     match invitation.end(context.state, context.at)? {
         None => Ok(()),
-        Some(end) => Err(Refusal::Denied(format!("the invitation is {end}: ask for a new one")).into()),
+        Some(end) => {
+            let why = match end {
+    "used up" => "the invitation has already been used. Ask for a new one. If you did not use it yourself, \
+                              tell an officer, because somebody else did".to_owned(),
+    _ => format!("the invitation is no longer valid ({end}). Ask for a new one"),
+};
+            Err(Refusal::Denied(why).into())
+        }
     }
 }
 
@@ -469,7 +509,8 @@ fn check_usable(
     {
         if blocks_staff(context.state, &by.person())? {
             let why = format!(
-                "the account of {}, who made or approved the invitation, is disabled: ask for a new one",
+                "the invitation is no longer valid, because the account of {}, who created or approved it, \
+                 is disabled. Ask for a new invitation",
                 by.name
             );
             return Err(Refusal::Denied(why).into());
@@ -478,7 +519,12 @@ fn check_usable(
     if invitation.waits_for_key(context.state)? {
         // The approver sees this address next to the public key, so it must not contain misleading characters.
         if !peer_address.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Invalid::new("peer_address", "HOST:PORT, in ASCII and without spaces").into());
+            return Err(Invalid::new(
+                "peer_address",
+                "the node's host name and peer port, such as host-1:7421, without spaces, accents or \
+                 umlauts",
+            )
+            .into());
         }
         let (invitee, peer_address) = (invitation.invitee.clone(), peer_address.to_owned());
         let deed = RequestedAction::Admit {
@@ -492,8 +538,9 @@ fn check_usable(
     }
     if invitation.waits_for_approval(context.state)? {
         let id = invitation.id;
-        let why =
-            format!("the invitation needs a second person: an officer runs `strongroom access approve {id}`");
+        let why = format!(
+            "the invitation requires approval. Ask an officer to run `strongroom access approve {id}`"
+        );
         return Err(Refusal::Denied(why).into());
     }
     Ok(())

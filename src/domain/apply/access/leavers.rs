@@ -21,7 +21,6 @@ use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
 use crate::latest::AddedEvent;
-use crate::legacy;
 use crate::policy::Operation;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
@@ -33,7 +32,7 @@ pub(crate) fn import(
     context: &mut ApplyContext<'_>,
     accounts: &[ImportedAccount],
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::EscrowMany, "may not import people")?;
+    context.check_role(Operation::EscrowMany, "import people")?;
     let run = DirectoryRun { at: context.at };
     if accounts.is_empty() {
         run.put(context.state, ONLY_ROW);
@@ -46,13 +45,13 @@ pub(crate) fn import(
     }
     let (mut outcomes, mut linked, mut finder) = (Vec::new(), Vec::new(), AccessFinder::default());
     let mut disabled_staff = BTreeSet::new();
-    let moves_names = !legacy::ONLY_OFFICERS_MOVE_NAMES.holds(context.state)?;
+
     for account in accounts {
-        if moves_names && !joiners::free_former_names(context, account, &mut linked)? {
+        if !joiners::free_former_names(context, account, &mut linked)? {
             outcomes.push(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
             continue;
         }
-        let release = if moves_names { joiners::release_to_end(context.state, account)? } else { None };
+        let release = joiners::release_to_end(context.state, account)?;
         let mut outcome = link(context, account, &mut linked)?;
         let (mut has_freed_names, mut refused) = (false, None);
         for (name, person) in account.affected_people(context.state)? {
@@ -201,7 +200,8 @@ fn check_status_change(
         let blocks_caller = blocks_caller(context.state, context.by(), &context.command.source.credential)?;
         store_mark(context.state, person, old);
         if blocks_caller {
-            let why = "this account has the name of the profile that imports it, and would stop it: import with another profile";
+            let why = "this disabled account has the same name as the importing profile, which would lose its \
+                 access. Import with another profile";
             return Ok(Some(Refusal::Denied(why.to_owned())));
         }
     }

@@ -11,7 +11,7 @@ use crate::access::credentials::enrolment::{DeviceRecord, devices_of};
 use crate::access::matching::mixed_records::is_in_doubt;
 use crate::access::names::{find_by_name, resolve};
 use crate::access::people::UserNames;
-use crate::access::records::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
+use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::devices::TrustLevel;
 use crate::apply::compliance::others;
 use crate::apply::keys::copies;
@@ -21,26 +21,25 @@ use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 
 /// Most users that officers can assign to one computer. This leaves room for assignments from devices and imports.
-const OFFICER_ASSIGNMENTS_MAX: usize = ASSIGNMENTS_MAX / 2;
+const OFFICER_ASSIGNMENTS_MAX: usize = 32;
 
 pub(crate) fn apply(
     context: &mut ApplyContext<'_>,
     id: &MachineId,
     change: &MachineChange,
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::ChangeAssignments, "may not change the users and devices of machines")?;
+    context.check_role(Operation::ChangeAssignments, "change the users and devices of machines")?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
     let machine = find_machine(context, id)?;
-    let machine = || machine.ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")));
+    let machine = || machine.ok_or_else(|| Refusal::unknown_machine(id));
     match change {
         MachineChange::AddUser(user) => add_user(context, &machine()?, user, id)?,
         MachineChange::RemoveUser(user) => remove_user(context, &machine()?, user)?,
@@ -60,7 +59,7 @@ pub(crate) fn apply(
 /// which of two computers is meant.
 fn find_machine(context: &ApplyContext<'_>, name: &MachineId) -> Result<Option<MachineRecord>, StateError> {
     let by_id = lookup::machine(context.state, name)?;
-    if by_id.is_some() || legacy::RIGHTS_BY_NAME.holds(context.state)? {
+    if by_id.is_some() {
         return Ok(by_id);
     }
     match find_by_name(context.state, name)?.as_slice() {
@@ -82,14 +81,15 @@ fn add_user(
         |assignment: &Assignment| assignment.end.is_none() && assignment.source.is_officer();
     if let Some(renamed) = access.rival_name(typed_name) {
         return Err(Refusal::Conflict(format!(
-            "{typed_name} was renamed to {renamed}, and an unproved device calls under its old name: give the name {renamed}, or \
-             first run `strongroom machine device accept {typed_name}` if you mean that device"
+            "{typed_name} was renamed to {renamed}, but an unverified device still checks in as \
+             {typed_name}. Use the name {renamed}. If you mean that device, run `strongroom machine device \
+             accept {typed_name}` first"
         ))
         .into());
     }
     check_is_one_computer(context.state, access, typed_name)?;
     access.usage.renames.use_label(typed_name, None);
-    let have_devices_changed = !access.is_level_12 && access.note_officer_assignment(user, typed_name);
+    let have_devices_changed = access.note_officer_assignment(user, typed_name);
     if let Some(index) = access
         .assignments
         .iter()
@@ -110,7 +110,8 @@ fn add_user(
     }
     if access.life.retirement().is_some() || machine.id.is_stand_in() {
         let why = format!(
-            "{0} is not in use: run `strongroom machine reactivate {0}`, or move its keys",
+            "{0} is retired or merged. Return it to service with `strongroom machine reactivate {0}`, or \
+             move its keys to another computer",
             machine.id
         );
         return Err(Refusal::Conflict(why).into());
@@ -119,7 +120,7 @@ fn add_user(
         >= OFFICER_ASSIGNMENTS_MAX
     {
         let why = format!(
-            "officers have assigned {OFFICER_ASSIGNMENTS_MAX} users to {}, which is the most",
+            "{} already has {OFFICER_ASSIGNMENTS_MAX} manually assigned users, which is the limit",
             machine.id
         );
         return Err(Refusal::Conflict(why + ": remove one with `strongroom machine user remove`").into());
@@ -142,7 +143,7 @@ fn remove_user(
     let access = MachineAccess::read(context.state, machine, at)?;
     if !access.current().any(|assignment| names.contains(&assignment.user)) {
         let why =
-            format!("{user} is not assigned to {0}: `strongroom machine show {0}` lists who is", machine.id);
+            format!("{user} is not a user of {0}. `strongroom machine show {0}` lists its users", machine.id);
         return Err(Refusal::NotFound(why).into());
     }
     edit(context, machine, |access| {
@@ -165,8 +166,10 @@ pub(crate) fn set_trust_level(
 ) -> Result<(), ApplyError> {
     let (access, at) = (MachineAccess::read(context.state, machine, context.at)?, context.at);
     let Some(device) = access.device(id) else {
-        let why =
-            format!("no device {id} has called as {0}: `strongroom machine show {0}` lists them", machine.id);
+        let why = format!(
+            "no device {id} has checked in as {0}. `strongroom machine show {0}` lists its devices",
+            machine.id
+        );
         return Err(Refusal::NotFound(why).into());
     };
     if device.standing == standing {
@@ -187,9 +190,7 @@ pub(crate) fn set_trust_level(
             // A device that was trusted only because it was the sole one is now demoted. One that has stopped checking
             // in counts as replaced instead, so that its users keep the key of a drive that it has left locked.
             let devices = access.devices.iter().map(|other| other.id);
-            let rivals = Vec::from_iter(
-                devices.filter(|other_id| access.is_level_12 || access.is_in_use(Some(*other_id))),
-            );
+            let rivals = Vec::from_iter(devices.filter(|other_id| access.is_in_use(Some(*other_id))));
             access.doubt_sole_devices(|other| rivals.contains(&other.id));
         } else {
             access.reject(id, device_keys, at);
@@ -222,8 +223,9 @@ fn check_is_one_computer(
     }
     if renames.reviewed_at.is_some() && resolve(state, typed_name, "")?.id() != *machine {
         return Err(Refusal::Conflict(format!(
-            "{typed_name} may be another computer than {machine}, because a rename, purge or move was lost: \
-             give the name {machine} if you mean that one"
+            "the name {typed_name} leads to the computer {machine}, but a restore from backup lost a later \
+             change of names, so it may now belong to another computer. Check the serial number with \
+             `strongroom machine show {machine}`. If that is the right computer, use the name {machine}"
         ))
         .into());
     }
@@ -236,7 +238,10 @@ fn release(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), Ap
     let former_ids =
         lookup::access(context.state, machine)?.map(|access| access.former_ids).unwrap_or_default();
     if devices.is_empty() && former_ids.is_empty() && !is_in_doubt(context.state, machine)? {
-        return Err(Refusal::NotFound(format!("no device has enrolled as {machine}")).into());
+        return Err(Refusal::NotFound(format!(
+            "no agent has enrolled as {machine}. Check the name with `strongroom enrolment devices`"
+        ))
+        .into());
     }
     for device in devices {
         let key = device.key();

@@ -5,7 +5,6 @@
 
 pub(super) mod approval;
 pub(super) mod denials;
-mod earlier;
 pub(super) mod enrolment;
 pub(super) mod invitations;
 mod joiners;
@@ -17,7 +16,6 @@ pub(super) mod reveal;
 pub(super) mod revocation;
 pub(super) mod sign_in;
 pub(super) mod sign_out;
-pub(super) mod upgrade;
 
 use std::collections::BTreeMap;
 
@@ -42,12 +40,10 @@ use crate::access::updates::agent::drives::{ObsoleteKeys, locked_in};
 use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
-use crate::legacy;
 use crate::machines::reported::MachineReport;
 use crate::machines::reported::record::credible_time;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 
@@ -71,19 +67,6 @@ pub(crate) struct AccessEdit {
 }
 
 impl AccessEdit {
-    /// Like [`AccessEdit::of`], for code that also runs at earlier feature levels. `None` at a level without
-    /// assignments.
-    pub fn begin(
-        context: &ApplyContext<'_>,
-        id: &MachineId,
-        existing: Option<&MachineRecord>,
-    ) -> Result<Option<Self>, StateError> {
-        if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-            return Ok(None);
-        }
-        Self::of(context, id, existing).map(Some)
-    }
-
     /// Begins an edit of the computer `id`. `existing` is `None` if the computer is new. If the caller is a device, it
     /// is recorded as a device of the computer.
     pub fn of(
@@ -102,7 +85,7 @@ impl AccessEdit {
             edit.access.add_device(context.state, (device, context.by()), &keys, context.at)?;
         }
         if is_importer(context) {
-            edit.users_before = UsersBefore::of(context, &edit.access)?;
+            edit.users_before = Some(UsersBefore::of(context, &edit.access)?);
         } else if !edit.access.usage.renames.guesses.is_empty()
             && let Ok(name) = context.by().name.parse::<MachineId>()
         {
@@ -182,9 +165,6 @@ impl AccessEdit {
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
         let new = MachineRecord::first_heard_of(self.access.machine.clone(), context.at);
-        if self.access.is_level_12 {
-            return earlier::reported(self, context, machine.unwrap_or(&new), (report, at));
-        }
         self.note_drives_and_users(context, machine.unwrap_or(&new), (report, at))?;
         self.access.reporter = Some((self.device, context.at));
         if self.access.is_authoritative(self.device) {
@@ -229,14 +209,11 @@ impl AccessEdit {
     /// Whether `report` describes the present, whatever the computer's clock says. Strongroom's agents send a report as
     /// soon as they create it, so its users are signed in now.
     fn is_fresh_report(&self, context: &ApplyContext<'_>, report: &MachineReport) -> bool {
-        !self.access.is_level_12 && context.by().role == Role::Agent && report.is_from_own_agent()
+        context.by().role == Role::Agent && report.is_from_own_agent()
     }
 
     /// Writes what has changed. The [`MachineRecord`] must already be stored.
     pub fn finish(mut self, context: &mut ApplyContext<'_>) -> Result<(), StateError> {
-        if self.access.is_level_12 {
-            earlier::reconsider_report(&mut self, context)?;
-        }
         self.audit_or_revert_user_changes(context)?;
         let Self { mut access, stored: (stored, stored_usage), .. } = self;
         let id = access.machine.clone();
@@ -257,15 +234,12 @@ impl AccessEdit {
         access.usage.listings = access.bounded_listings(listings);
         let before = stored.as_ref().map_or(&[][..], |stored| &stored.assignments);
         need::keep_with_machine(context, &mut access, before)?;
-        if !access.is_level_12 {
-            releases::note_former_users(context.state, &access.assignments, before)?;
-        }
+        releases::note_former_users(context.state, &access.assignments, before)?;
         access.bound_closed_keys(context.state)?;
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
             let in_use = reported_names(context.state, &id)?;
             for name in access.bound_names(&*crate::policy::in_force(context.state)?) {
-                let row = MachineName::reported(&id, &name, FeatureLevel::VERSION_0_2)
-                    .filter(|row| !in_use.contains(row));
+                let row = MachineName::reported(&id, &name).filter(|row| !in_use.contains(row));
                 row.iter().for_each(|row| context.state.delete::<MachineName>(&row.key()));
             }
         }
@@ -349,7 +323,7 @@ pub(crate) fn indexed_users(
     rows: &dyn Rows,
     machine: &MachineRecord,
 ) -> Result<BTreeMap<String, UserName>, StateError> {
-    let stored = if legacy::RIGHTS_BY_NAME.holds(rows)? { None } else { shared_access(rows, &machine.id)? };
+    let stored = shared_access(rows, &machine.id)?;
     Ok(BTreeMap::from_iter(
         machine.user_names(stored.as_deref()).into_iter().map(|user| (user.folded(), user)),
     ))

@@ -19,7 +19,6 @@ use crate::apply::control::{endings, names, need};
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
-use crate::legacy;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::Operation;
 use crate::reports::lookup;
@@ -59,7 +58,7 @@ pub(crate) fn sign_in(
 
 /// Stores the rows of an imported table of people. Each row has the names of one person. Repeating it changes nothing.
 pub(crate) fn import(context: &mut ApplyContext<'_>, people: &[Vec<UserName>]) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::EscrowMany, "may not import people")?;
+    context.check_role(Operation::EscrowMany, "import people")?;
     check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
     let (mut outcomes, mut changed) = (Vec::new(), Vec::new());
     for names in people {
@@ -99,7 +98,7 @@ pub(crate) fn release(
     name: &UserName,
     keeps_machines: bool,
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::ChangeAssignments, "may not release names")?;
+    context.check_role(Operation::ChangeAssignments, "release names")?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
@@ -140,17 +139,18 @@ pub(crate) fn release(
     let had_consents = remaining.is_none() && endings::end_consents_of(context, &name.name().to_lowercase())?;
     match person {
         None if !is_known && !had_profile && !had_consents => {
-            return Err(
-                Refusal::NotFound(format!("nobody holds the name {name}, and it has no machine")).into()
-            );
+            return Err(Refusal::NotFound(format!(
+                "no account or computer has a user named {name}. Check the name with `strongroom find`"
+            ))
+            .into());
         }
         None => {}
         Some(person) => remove_names(context, person, &names, remaining)?,
     }
-    if keeps_machines && !legacy::RIGHTS_BY_NAME.holds(context.state)? {
+    if keeps_machines {
         releases::note_freed(context.state, &names, context.at);
     }
-    if !keeps_machines && !legacy::RIGHTS_BY_NAME.holds(context.state)? {
+    if !keeps_machines {
         releases::note(context.state, &names, context.at)?;
     }
     requests::remember(context, Reply::AccessChanged)

@@ -13,8 +13,7 @@ use crate::audit::AuditEvent;
 use crate::command::{Reply, SetPolicy};
 use crate::compliance::CompliancePolicyRecord;
 use crate::latest::{CompliancePolicy, Policy};
-use crate::legacy;
-use crate::policy::{Operation, PolicyRecord, earlier};
+use crate::policy::{Operation, PolicyRecord};
 use crate::reports::lookup;
 use crate::state::StateExt as _;
 use crate::state::features::ReviewRecord;
@@ -22,9 +21,8 @@ use crate::state::rows::ONLY_ROW;
 
 /// Replaces the reveal policy.
 pub(crate) fn apply(context: &mut ApplyContext<'_>, set: &SetPolicy) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::SetPolicy, "does not set the policy")?;
-    let is_earlier = legacy::ONE_SETTING_OF_USERS.holds(context.state)?;
-    let mut wanted = if is_earlier { earlier::read(&set.policy) } else { Policy::from_json(&set.policy) }?;
+    context.check_role(Operation::SetPolicy, "set the policy")?;
+    let mut wanted = Policy::from_json(&set.policy)?;
     wanted.drop_unused_desk_groups();
     // Serialised again, so that every record has the same text.
     let policy = wanted.to_json();
@@ -70,7 +68,7 @@ pub(crate) fn replace(
 
 /// Replaces the compliance policy. Stored reports are unchanged, because compliance is evaluated when it is queried.
 pub(crate) fn apply_compliance(context: &mut ApplyContext<'_>, set: &SetPolicy) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::SetCompliancePolicy, "does not set the policy of compliance")?;
+    context.check_role(Operation::SetCompliancePolicy, "set the policy of compliance")?;
     let wanted = CompliancePolicy::from_json(&set.policy)?;
     let policy = wanted.to_json();
     if let Some(reply) = requests::answered(context)? {
@@ -112,7 +110,9 @@ fn version_of(
     }
     if replaces != version {
         return Err(Refusal::Conflict(format!(
-            "the {name} is at version {version}, not {replaces}: somebody else has set it since; look at it again"
+            "somebody else has changed the {name}: it is now at version {version}, not {replaces}. Nothing \
+             was saved. Fetch the current version (reload the page, or run `strongroom policy show` or \
+             `strongroom compliance policy show`), and make your change in that"
         )));
     }
     Ok((version + 1, true))

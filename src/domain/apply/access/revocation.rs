@@ -61,14 +61,25 @@ pub(crate) fn apply_revoking(
 
 fn check_part(list: &ListHeading, part: &ListPart) -> Result<(), Invalid> {
     if list.bytes > LIST_MAX_BYTES || list.name.len() > LIST_NAME_MAX_BYTES {
-        let expected =
-            format!("at most {LIST_MAX_BYTES} bytes, with a name of at most {LIST_NAME_MAX_BYTES}");
+        let expected = format!(
+            "The certificate revocation list (CRL) was not stored, because it is larger than \
+                 {LIST_MAX_BYTES} bytes or its name is longer than {LIST_NAME_MAX_BYTES} bytes. Ask the \
+                 administrator of the CA for a smaller list."
+        );
         return Err(Invalid::new("list", expected));
     }
     let is_part = part.list == list.digest
         && part.place < ListPart::count(list)
         && part.content.len() == LIST_PART_BYTES.min(list.bytes - part.place * LIST_PART_BYTES);
-    if is_part { Ok(()) } else { Err(Invalid::new("part", "a whole part of this list")) }
+    if is_part {
+        Ok(())
+    } else {
+        Err(Invalid::new(
+            "part",
+            "A part of the certificate revocation list (CRL) does not fit the rest, so it was not stored. If \
+         this happens again, report it as a bug.",
+        ))
+    }
 }
 
 /// Checks that `list` fits beside the lists of other scopes.

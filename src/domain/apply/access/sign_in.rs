@@ -17,7 +17,7 @@ pub const SIGN_INS_PER_HOUR_MAX: u64 = 30;
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, note: &NoteSignIn) -> Result<Reply, ApplyError> {
     // Every role for people may look up keys, and no role for programs may, so this check admits exactly the people.
-    context.check_role(Operation::Find, "does not sign in")?;
+    context.check_role(Operation::Find, "sign in")?;
     check_count("roles", note.roles.len(), Role::ALL.len())?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);

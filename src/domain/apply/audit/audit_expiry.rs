@@ -5,7 +5,6 @@
 
 use data_encoding::HEXLOWER;
 use strongroom_values::ids::{Role, Timestamp};
-use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::DAY_MS;
 
 use crate::apply::{ApplyContext, ApplyError};
@@ -19,7 +18,7 @@ use crate::state::{StateError, StateExt as _};
 pub(crate) fn apply(context: &mut ApplyContext<'_>) -> Result<Reply, ApplyError> {
     let role = context.by().role;
     if role != Role::Node {
-        return Err(Refusal::Denied(format!("role {role} does not delete audit records")).into());
+        return Err(crate::apply::role_refusal(role, "delete audit records").into());
     }
     // Not `context.at`, which never goes back: one timestamp from a clock that ran ahead would leave it in the future.
     let now = context.command.at;

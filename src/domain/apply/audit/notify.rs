@@ -18,7 +18,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, action: &NotifyAction) -> Re
     match action {
         NotifyAction::Forget(name) => return forget(context, name),
         _ if role != Role::Node => {
-            return Err(Refusal::Denied(format!("role {role} does not deliver notifications")).into());
+            return Err(crate::apply::role_refusal(role, "deliver notifications").into());
         }
         NotifyAction::Register(name) => register(context, name)?,
         NotifyAction::Advance { receiver, to, given_up } => {
@@ -35,7 +35,10 @@ fn register(context: &mut ApplyContext<'_>, name: &str) -> Result<(), ApplyError
         return Ok(());
     }
     if receivers.len() >= RECEIVERS_MAX {
-        let why = format!("there are {RECEIVERS_MAX} receivers: drop one with `strongroom notify forget`");
+        let why = format!(
+            "the cluster has {RECEIVERS_MAX} notification channels, which is the limit. Remove one that is \
+             no longer configured with `strongroom notify forget NAME`, which discards its queued messages"
+        );
         return Err(Refusal::Conflict(why).into());
     }
     let position = context.heads.audit.sequence;
@@ -69,13 +72,16 @@ fn advance(
 }
 
 fn forget(context: &mut ApplyContext<'_>, name: &str) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::ManageReceivers, "may not forget receivers")?;
+    context.check_role(Operation::ManageReceivers, "remove notification channels")?;
     check_receiver_name(name)?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let receiver = ReceiverRecord::read(context.state, name)?
-        .ok_or_else(|| Refusal::NotFound(format!("the cluster has no receiver {name}")))?;
+    let receiver = ReceiverRecord::read(context.state, name)?.ok_or_else(|| {
+        Refusal::NotFound(format!(
+            "the cluster has no notification channel named {name}. Check the name with `strongroom status`"
+        ))
+    })?;
     context.state.delete::<ReceiverRecord>(&receiver.key());
     context.audit(AuditEvent::ReceiverForgotten { receiver: receiver.name, position: receiver.position });
     requests::remember(context, Reply::Noted)

@@ -27,7 +27,6 @@ use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, REFUSAL_
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::{Action, Command, Reply, Reveal, Revealed};
 use crate::keys::sources::KeySources;
-use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::number_key;
@@ -48,7 +47,7 @@ fn check_role_and_record(
     entry: &JournalEntry,
     is_of_this_cluster: bool,
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::Reconcile, "does not reconcile journals")?;
+    context.check_role(Operation::Reconcile, "reconcile journals")?;
     record_once(context, entry, is_of_this_cluster)
 }
 
@@ -123,14 +122,10 @@ fn apply_reveal(
         }),
         _ => record_reveal(context, place, reveal, &command, is_of_this_cluster)?,
     };
-    if reveal.was_shown() && is_single_reveal(context, reveal)? {
+    if reveal.was_shown() && !reveal.is_one_of_many() {
         approval::note_degraded_use(context, reveal, audit_sequence)?;
     }
     Ok(Some(audit_sequence))
-}
-
-fn is_single_reveal(context: &ApplyContext<'_>, reveal: &DegradedReveal) -> Result<bool, StateError> {
-    Ok(!reveal.is_one_of_many() || legacy::ONLY_SINGLE_REVEALS.holds(context.state)?)
 }
 
 fn record_reveal(
@@ -141,7 +136,7 @@ fn record_reveal(
     is_of_this_cluster: bool,
 ) -> Result<u64, StateError> {
     let limit = reveal.repeat_limit(context.state, None)?;
-    let is_single = is_single_reveal(context, reveal)?;
+    let is_single = !reveal.is_one_of_many();
     if !is_single {
         many::note_journalled(context, reveal)?;
     } else if let Some(id) = reveal.approval {
@@ -184,7 +179,7 @@ fn record_reveal(
         {
             let (key_id, at, position) = (reveal.key_id, context.at, context.position);
             let limit = RepeatLimit { shown_at, ..limit };
-            reply = reveal::to_remember(context, Revealed { key_id, audit_sequence, at, position }, limit)?;
+            reply = Reply::Repeatable(Revealed { key_id, audit_sequence, at, position }, limit);
         }
     }
     // The keys of a bulk reveal are not remembered: thousands of them would evict everybody else's requests.
@@ -220,7 +215,10 @@ pub fn check(entry: &JournalEntry, cluster: &ClusterName) -> Result<(), Invalid>
         return invalid("reason", "without white space around it");
     }
     if denied.is_some_and(|refusal| refusal.to_string().len() > REFUSAL_MAX_BYTES) {
-        return Err(Invalid::new("entry.denied", format!("at most {REFUSAL_MAX_BYTES} bytes")));
+        return Err(Invalid::new(
+            "entry.denied",
+            format!("The value is too long. Shorten it to at most {REFUSAL_MAX_BYTES} bytes."),
+        ));
     }
     Ok(())
 }

@@ -26,7 +26,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, action: &BackupAction) -> Re
         BackupAction::Inherit(entry) => return reconcile::inherit(context, entry),
     };
     let operation = if is_manual { Operation::BackUp } else { Operation::KeepBackups };
-    context.check_role(operation, &format!("may not {operation}"))?;
+    context.check_role(operation, &operation.to_string())?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }

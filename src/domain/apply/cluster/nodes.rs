@@ -22,6 +22,7 @@ use crate::command::{AdmitNode, Initialize, RecoverCluster, RemoveNode, Reply};
 use crate::latest::{AddedEvent, NodePlace};
 use crate::policy::Operation;
 use crate::reports::lookup;
+use crate::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use crate::state::growth::Grown;
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{RowsExt as _, StateExt as _};
@@ -41,14 +42,19 @@ pub(crate) fn initialize(
     stored: Option<&ClusterRecord>,
     initialize: &Initialize,
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::Initialize, "does not initialise clusters")?;
+    context.check_role(Operation::Initialize, "initialise clusters")?;
     let Initialize { cluster, name, offline_recipient, node, keyring } = initialize;
     if let Some(stored) = stored {
         // A retry changes nothing. The log of a different cluster must not be merged into this one.
         if stored.id == *cluster {
             return Ok(Reply::Initialized);
         }
-        return Err(Refusal::Conflict(format!("the cluster is already initialised, as {}", stored.id)).into());
+        return Err(Refusal::Conflict(format!(
+            "the cluster is already initialised (its ID is {}). To add a node, use `strongroom member \
+             invite`",
+            stored.id
+        ))
+        .into());
     }
     check_text("offline_recipient", offline_recipient, 1, RECIPIENT_MAX_BYTES)?;
     check_node(node)?;
@@ -61,6 +67,9 @@ pub(crate) fn initialize(
     });
     context.state.put(&NodeRecord { admitted_at: context.at, ..node.clone() });
     context.state.put(keyring);
+    context.state.put(&FeatureLevelRecord { level: FeatureLevel::FIRST, raised_at: context.at });
+    // There are no computers to review yet.
+    context.state.put(&ReviewRecord { done_at: context.at });
     context.audit(AuditEvent::ClusterInitialized);
     Ok(Reply::Initialized)
 }
@@ -73,9 +82,9 @@ pub(crate) fn admit(context: &mut ApplyContext<'_>, admit: &AdmitNode) -> Result
     let differs_only_in_identity =
         |stored: NodeRecord| NodeRecord { recipient: node.recipient.clone(), ..stored } == *node;
     if lookup::node(context.state, node.id)?.is_some_and(differs_only_in_identity) {
-        context.check_role_or_member(Operation::ChangeMembership, "does not add members")?;
+        context.check_role_or_member(Operation::ChangeMembership, "add members")?;
     } else {
-        context.check_role(Operation::ChangeMembership, "does not add members")?;
+        context.check_role(Operation::ChangeMembership, "add members")?;
     }
     check_node(node)?;
     check_keyring(keyring)?;
@@ -113,14 +122,17 @@ pub(crate) fn admit(context: &mut ApplyContext<'_>, admit: &AdmitNode) -> Result
 pub(crate) fn relocate(context: &mut ApplyContext<'_>, place: &NodePlace) -> Result<Reply, ApplyError> {
     let role = context.by().role;
     if role != Role::Node {
-        return Err(Refusal::Denied(format!("role {role} does not move nodes")).into());
+        return Err(crate::apply::role_refusal(role, "move nodes").into());
     }
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
     let NodePlace { node, peer_address, api_address, zone } = place.clone();
     let Some(stored) = lookup::node(context.state, node)? else {
-        return Err(Refusal::NotFound(format!("no node {node} was ever a member")).into());
+        return Err(Refusal::NotFound(format!(
+            "node {node} has never been a member of the cluster. `strongroom member list` shows the members"
+        ))
+        .into());
     };
     check_has_not_departed(context, node)?;
     let moved = NodeRecord { peer_address, api_address, zone, ..stored.clone() };
@@ -135,14 +147,17 @@ pub(crate) fn relocate(context: &mut ApplyContext<'_>, place: &NodePlace) -> Res
 
 /// Records that a node has left, and stores the keyring that excludes it.
 pub(crate) fn remove(context: &mut ApplyContext<'_>, remove: &RemoveNode) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::ChangeMembership, "does not remove members")?;
+    context.check_role(Operation::ChangeMembership, "remove members")?;
     let RemoveNode { node, keyring } = remove;
     check_keyring(keyring)?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
     if lookup::node(context.state, *node)?.is_none() {
-        return Err(Refusal::NotFound(format!("no node {node} was ever a member")).into());
+        return Err(Refusal::NotFound(format!(
+            "node {node} has never been a member of the cluster. `strongroom member list` shows the members"
+        ))
+        .into());
     }
     if !lookup::has_departed(context.state, *node)? {
         check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
@@ -159,7 +174,7 @@ pub(crate) fn remove(context: &mut ApplyContext<'_>, remove: &RemoveNode) -> Res
 /// Everything stays except the cluster's id and its members. All other nodes are marked as departed, so that none of
 /// them can come back with a diverging log.
 pub(crate) fn recover(context: &mut ApplyContext<'_>, recover: &RecoverCluster) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::RecoverCluster, "does not recover clusters")?;
+    context.check_role(Operation::RecoverCluster, "recover clusters")?;
     let RecoverCluster { cluster, survivor, keyring } = recover;
     check_keyring(keyring)?;
     let stored: ClusterRecord = context.state.required(ONLY_ROW)?;
@@ -188,7 +203,7 @@ pub(crate) fn rotate_keyring(
     context: &mut ApplyContext<'_>,
     keyring: &KeyringRecord,
 ) -> Result<Reply, ApplyError> {
-    context.check_role_or_member(Operation::RotateKeyring, "does not rotate the data key")?;
+    context.check_role_or_member(Operation::RotateKeyring, "rotate the data key")?;
     check_keyring(keyring)?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
@@ -204,14 +219,15 @@ pub(crate) fn rotate_keyring(
 /// lost, and with them every secret that they seal.
 pub(crate) fn check_follows(stored: &KeyringRecord, keyring: &KeyringRecord) -> Result<(), Refusal> {
     if keyring.generation != stored.generation + 1 {
-        return Err(Refusal::Conflict(format!(
-            "the keyring is at generation {}; generation {} does not follow it: read it again and retry",
-            stored.generation, keyring.generation
+        return Err(Refusal::Conflict(String::from(
+            "another operation changed the cluster's encryption keys at the same time, so this one changed nothing. Try \
+             again",
         )));
     }
     if keyring.current_key_version < stored.current_key_version {
         return Err(Refusal::Conflict(format!(
-            "the keyring seals with key version {}; version {} would be a step back",
+            "this would replace the cluster's encryption key (version {}) with an older one (version {}), \
+             so nothing was changed. Try again. If it happens again, report it as a bug",
             stored.current_key_version, keyring.current_key_version
         )));
     }
@@ -225,7 +241,8 @@ pub(crate) fn check_rotates(stored: &KeyringRecord, keyring: &KeyringRecord) -> 
         return Ok(());
     }
     Err(Refusal::Conflict(format!(
-        "the keyring goes on sealing with key version {}, which was to be replaced",
+        "this operation must replace the cluster's encryption key (version {}) but did not, so nothing was \
+         changed. Try again. If it happens again, report it as a bug",
         stored.current_key_version
     )))
 }
@@ -237,7 +254,11 @@ pub(crate) fn check_rotates(stored: &KeyringRecord, keyring: &KeyringRecord) -> 
 fn registered(context: &ApplyContext<'_>, node: &NodeRecord) -> Result<Option<NodeRecord>, ApplyError> {
     let nodes = lookup::nodes(context.state)?;
     if let Some(other) = nodes.iter().find(|other| other.id != node.id && other.storage == node.storage) {
-        let why = format!("storage {} is registered as node {}, not {}", node.storage, other.id, node.id);
+        let why = format!(
+            "this data directory (storage {}) belongs to node {}, not to node {}. Correct the node ID in \
+             the configuration, or use an empty directory",
+            node.storage, other.id, node.id
+        );
         return Err(Refusal::Conflict(why).into());
     }
     check_has_not_departed(context, node.id)?;
@@ -245,21 +266,29 @@ fn registered(context: &ApplyContext<'_>, node: &NodeRecord) -> Result<Option<No
     match &stored {
         Some(stored) if stored.storage != node.storage => {
             let why = format!(
-                "node {} is registered with storage {}: an id is never used twice, give a new disk a new id",
+                "node {0} is registered with another data directory (storage {1}). A node with a new or \
+                 emptied disk must join under a new ID: get a token for it with `strongroom member invite \
+                 --replace {0}`",
                 node.id, stored.storage
             );
             Err(Refusal::Conflict(why).into())
         }
-        None if nodes.len() >= NODES_MAX => {
-            Err(Refusal::Conflict(format!("{NODES_MAX} nodes were registered, which is the most")).into())
-        }
+        None if nodes.len() >= NODES_MAX => Err(Refusal::Conflict(format!(
+            "the cluster has had {NODES_MAX} nodes, which is the limit, so this node was not added. \
+                 Report this as a bug if you need more"
+        ))
+        .into()),
         _ => Ok(stored),
     }
 }
 
 pub(crate) fn check_has_not_departed(context: &ApplyContext<'_>, id: NodeId) -> Result<(), ApplyError> {
     if lookup::has_departed(context.state, id)? {
-        let why = format!("node {id} left the cluster: an id is never used twice, choose a new one");
+        let why = format!(
+            "node {id} was removed from the cluster, and node IDs cannot be reused. Choose a new ID \
+             (node_id in node.toml), and use a new data directory. Keep the old one until `strongroom \
+             salvage` has checked it for keys"
+        );
         return Err(Refusal::Conflict(why).into());
     }
     Ok(())
@@ -274,7 +303,10 @@ fn members_without(context: &ApplyContext<'_>, survivor: NodeId) -> Result<Vec<N
         }
     }
     let Some(index) = members.iter().position(|member| *member == survivor) else {
-        return Err(Refusal::NotFound(format!("node {survivor} is no member")).into());
+        return Err(Refusal::NotFound(format!(
+            "node {survivor} is not a member of the cluster. `strongroom member list` shows the members"
+        ))
+        .into());
     };
     members.remove(index);
     Ok(members)

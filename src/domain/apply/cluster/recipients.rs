@@ -20,8 +20,7 @@ use crate::cluster::recipients::{
     OFFLINE_RECIPIENT_MAX_BYTES, OFFLINE_RECIPIENTS_MAX, OfflineRecipient, OfflineRecipients, RecipientChange,
 };
 use crate::command::Reply;
-use crate::legacy;
-use crate::policy::{Operation, is_second};
+use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateExt as _};
@@ -33,8 +32,8 @@ pub(crate) fn apply(
 ) -> Result<Reply, ApplyError> {
     // In a salvage, a node repeats a removal that a restore has lost.
     let is_salvaged = context.by().role == Role::Node && matches!(change, RecipientChange::Remove(_));
-    if !is_salvaged || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
-        context.check_role(Operation::ChangeRecipients, "does not change the offline recipients")?;
+    if !is_salvaged {
+        context.check_role(Operation::ChangeRecipients, "change the offline recipients")?;
     }
     keyring.map(nodes::check_keyring).transpose()?;
     if let Some(reply) = requests::answered(context)? {
@@ -59,7 +58,12 @@ fn add(
     // A node's own key must not be an offline recipient, or removing that node would not lock it out.
     let nodes = lookup::nodes(context.state)?;
     if let Some(node) = nodes.iter().find(|node| node.recipient.eq_ignore_ascii_case(recipient)) {
-        let why = format!("this is the recipient of node {}: make a new identity off the nodes", node.id);
+        let why = format!(
+            "this public key belongs to node {}, so it cannot serve as an offline identity. Create a new \
+             identity (a disaster recovery key) with `age-keygen` on a computer outside the cluster, and \
+             give its public key",
+            node.id
+        );
         return Err(Refusal::Conflict(why).into());
     }
     let (recipient, by, is_full) =
@@ -71,24 +75,20 @@ fn add(
             let Some(asked_by) = entry.asked_by.clone().filter(|_| entry.waits_until().is_some()) else {
                 return Ok(Reply::RecipientsChanged);
             };
-            // Up to level 12, a second officer approves by sending the same command.
-            let is_second =
-                legacy::SIX_SECOND_PERSONS.holds(context.state)? && is_second(by, &asked_by.person());
-            let consent = action.consent(context)?;
-            let second = consent.as_ref().map(|consent| consent.second.clone());
-            let Some(second) = second.or(is_second.then(|| by.clone())) else { return ask(context, action) };
+            let Some(consent) = action.consent(context)? else { return ask(context, action) };
             let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
             nodes::check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
-            (entry.since, entry.agreed_by) = (context.at, Some(second));
+            (entry.since, entry.agreed_by) = (context.at, Some(consent.second.clone()));
             context.state.put(keyring);
             context.audit(AuditEvent::RecipientAdded { recipient, asked_by });
             context.state.put(&OfflineRecipients(stored));
-            consent.map(|consent| consent.use_up(context)).transpose()?;
+            consent.use_up(context)?;
             Ok(Reply::RecipientsChanged)
         }
         None if is_full => Err(Refusal::Conflict(format!(
-            "{OFFLINE_RECIPIENTS_MAX} offline recipients are in use or asked for, which is the most: run \
-                 `strongroom keyring recipient remove` first"
+            "{OFFLINE_RECIPIENTS_MAX} offline recipients (disaster recovery keys) are in use or awaiting \
+             approval, which is the limit. Choose one from `strongroom keyring recipient list`, and remove \
+             it with `strongroom keyring recipient remove` first"
         ))
         .into()),
         None => {
@@ -107,9 +107,7 @@ fn add(
 
 /// Requests the approval of a second officer.
 fn ask(context: &mut ApplyContext<'_>, action: ControlledAction) -> Result<Reply, ApplyError> {
-    if !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
-        consent::request_mandatory_approval(context, action)?;
-    }
+    consent::request_mandatory_approval(context, action)?;
     Ok(Reply::RecipientsChanged)
 }
 
@@ -123,14 +121,18 @@ fn remove(
     for recipient in recipients {
         check_format(recipient)?;
         if stored.iter().all(|entry| entry.recipient != *recipient) {
-            let why = format!("{recipient} is no offline recipient: see `strongroom keyring recipient list`");
+            let why = format!(
+                "{recipient} is not one of the cluster's offline recipients. `strongroom keyring recipient \
+                 list` shows them"
+            );
             return Err(Refusal::NotFound(why).into());
         }
     }
     for node in lookup::nodes(context.state)? {
         if recipients.contains(&node.recipient) && !lookup::has_departed(context.state, node.id)? {
             let why = format!(
-                "node {0} has that identity as its own: run `strongroom member replace {0}` first",
+                "node {0} uses that identity as its own private key. Run `strongroom member replace {0}` \
+                 first",
                 node.id
             );
             return Err(Refusal::Conflict(why).into());
@@ -179,6 +181,10 @@ fn check_format(recipient: &str) -> Result<(), Invalid> {
     }
     Err(Invalid::new(
         "recipient",
-        format!("age1… in lower case, at most {OFFLINE_RECIPIENT_MAX_BYTES} bytes"),
+        format!(
+            "This is not the public key of an offline identity (a disaster recovery key). Give the public \
+             key, which begins with age1, is in lower case, and has at most {OFFLINE_RECIPIENT_MAX_BYTES} \
+             bytes."
+        ),
     ))
 }

@@ -9,7 +9,6 @@ use crate::apply::{ApplyContext, ApplyError, compliance};
 use crate::command::{Reply, UploadOutcome};
 use crate::keys::KeyRecord;
 use crate::latest::{AddedEvent, AgentRecord, AgentReport, Doubt, Noted};
-use crate::legacy;
 use crate::machines::reported::contact::is_contact_due;
 use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::lookup;
@@ -147,9 +146,6 @@ pub(super) fn edit(
     id: &MachineId,
     change: impl FnOnce(&mut AgentRecord) -> Noted,
 ) -> Result<(), StateError> {
-    if legacy::NO_AGENT_RECORDS.holds(context.state)? {
-        return Ok(());
-    }
     let stored =
         AgentRecord::read(context.state, &id.row_key())?.unwrap_or_else(|| AgentRecord::none(id.clone()));
     let mut record = stored.clone();

@@ -9,19 +9,16 @@ use crate::apply::{ApplyContext, ApplyError, REASON_MAX_BYTES, requests};
 use crate::audit::AuditEvent;
 use crate::command::{DecideExemption, Reply, RequestExemption};
 use crate::compliance::{Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling};
-use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, StateExt as _};
 
-/// The maximum number of exemptions that one person may request within an hour, up to feature level 12.
-pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 100;
-/// The limit from feature level 13 on. It is higher, so that a person can request exemptions for a list of computers.
-const REQUESTS_WITH_LISTS_PER_HOUR_MAX: u32 = 2_000;
+/// The maximum number of exemptions that one person may request within an hour. It leaves room for a list of computers.
+pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 2_000;
 
 /// Stores a request for an officer to decide. It replaces a pending request, but an existing grant stays in force.
 pub(crate) fn apply(context: &mut ApplyContext<'_>, asked: &RequestExemption) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::RequestExemption, "does not request exemptions")?;
+    context.check_role(Operation::RequestExemption, "request exemptions")?;
     let reason = check_reason(&asked.reason)?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
@@ -29,7 +26,7 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, asked: &RequestExemption) ->
     check_until(context, asked.until)?;
     let members = context.command.source.members(context.state)?;
     if lookup::machine(&members.over(context.state), &asked.machine)?.is_none() {
-        return Err(Refusal::NotFound(format!("no machine {} is known", asked.machine)).into());
+        return Err(Refusal::unknown_machine(&asked.machine).into());
     }
     count_request(context)?;
     let before = lookup::exemption(context.state, &asked.machine)?;
@@ -56,12 +53,12 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, asked: &RequestExemption) ->
 fn count_request(context: &mut ApplyContext<'_>) -> Result<(), ApplyError> {
     let person = context.by().person();
     let mut tally = lookup::exemption_requests(context.state, &person)?;
-    let has_lists = !legacy::NO_LISTS_OF_EXEMPTIONS.holds(context.state)?;
-    let limit = if has_lists { REQUESTS_WITH_LISTS_PER_HOUR_MAX } else { EXEMPTION_REQUESTS_PER_HOUR_MAX };
+    let limit = EXEMPTION_REQUESTS_PER_HOUR_MAX;
     if tally.slots.within(HOUR_MS, context.at) >= u64::from(limit) {
-        let free_at = tally.slots.free_at(HOUR_MS, context.at, limit);
+        let free_at = tally.slots.free_at(HOUR_MS, context.at, limit).minute();
         let why = format!(
-            "{limit} exemptions were asked for by you within an hour; the next one can be at {free_at}"
+            "you have requested {limit} exemptions within an hour, which is the limit. Try again after \
+             {free_at}"
         );
         return Err(Refusal::Denied(why).into());
     }
@@ -75,7 +72,7 @@ pub(crate) fn apply_decision(
     context: &mut ApplyContext<'_>,
     decide: &DecideExemption,
 ) -> Result<Reply, ApplyError> {
-    context.check_role_or_member(Operation::DecideExemption, "does not decide about exemptions")?;
+    context.check_role_or_member(Operation::DecideExemption, "decide about exemptions")?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
@@ -114,7 +111,10 @@ fn pending_request(
     let Some(request) = before.request.clone().filter(|request| request.id == decide.exemption) else {
         return Err(not_found(decide).into());
     };
-    context.check_second(&request.by, "nobody decides about an exemption that they asked for themselves")?;
+    context.check_second(
+        &request.by,
+        "you cannot decide on an exemption that you requested. Ask another officer",
+    )?;
     Ok(request)
 }
 
@@ -154,17 +154,24 @@ fn revoked(
 
 fn check_reason(reason: &str) -> Result<&str, Invalid> {
     crate::apply::check_reason(reason).ok().filter(|reason| is_plain(reason)).ok_or_else(|| {
-        let expected = "why the machine need not comply";
-        let bounds = format!("1 to {REASON_MAX_BYTES} bytes without control or invisible characters");
-        Invalid::new("reason", format!("{expected}, {bounds}"))
+        let problem = format!(
+            "The reason is missing, too long or has a line break. Say why the computer needs an exemption, in one line \
+             of at most {REASON_MAX_BYTES} bytes."
+        );
+        Invalid::new("reason", problem)
     })
 }
 
 fn check_until(context: &ApplyContext<'_>, until: Option<Timestamp>) -> Result<(), Invalid> {
     match until {
-        Some(until) if until <= context.at => {
-            Err(Invalid::new("until", format!("a time after {}, or left out for good", context.at)))
-        }
+        Some(until) if until <= context.at => Err(Invalid::new(
+            "until",
+            format!(
+                "The end of the exemption is in the past. Give a time after {}, or no time for a permanent \
+                 exemption.",
+                context.at.minute()
+            ),
+        )),
         _ => Ok(()),
     }
 }
@@ -174,11 +181,13 @@ fn not_found(decide: &DecideExemption) -> Refusal {
     Refusal::NotFound(match decision {
         ExemptionRuling::Revoke => {
             format!(
-                "machine {machine} has no exemption {exemption} in force: it ended, or another took its place"
+                "exemption {exemption} of {machine} has expired, or was revoked or replaced. `strongroom \
+                 compliance exempt list` shows the current ones"
             )
         }
         _ => format!(
-            "no exemption {exemption} of machine {machine} waits for a decision: it was decided, or asked for anew"
+            "exemption {exemption} of {machine} was already decided, or replaced by a newer request. \
+             `strongroom compliance exempt list` shows the current ones"
         ),
     })
 }

@@ -10,13 +10,12 @@
 //! [`record`]: crate::machines::reported::record
 
 pub(super) mod agents;
-mod earlier;
 pub(super) mod exemption;
 pub(super) mod others;
 
 use std::collections::BTreeMap;
 
-use strongroom_values::ids::{Invalid, MachineId, Role, Timestamp, UserName};
+use strongroom_values::ids::{Invalid, MachineId, Role};
 use strongroom_values::refusal::Refusal;
 
 use super::access::AccessEdit;
@@ -26,7 +25,6 @@ use super::{ApplyContext, ApplyError};
 use crate::access::names::{domain_by, domain_of, speaks_for};
 use crate::apply::control::names::{self, Naming};
 use crate::command::{Contact, Reply, UploadOutcome};
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::contact::{CONFIRMATIONS_MAX, is_contact_due};
 use crate::machines::reported::history::HistoryWrites;
@@ -77,9 +75,6 @@ fn receive(
     mut reports: Vec<MachineReport>,
 ) -> Result<Vec<UploadOutcome>, StateError> {
     reports.iter_mut().for_each(|report| report.machine.clone_from(machine));
-    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        return earlier::receive(context, machine, domain, reports);
-    }
     note_agents_domain(context, machine, domain)?;
     let mut edit = AccessEdit::of(context, machine, lookup::machine(context.state, machine)?.as_ref())?;
     if let Some(since) = edit.access.life.retirement().map(|retirement| retirement.since)
@@ -157,15 +152,22 @@ fn check_batch(field: &str, length: usize) -> Result<(), Invalid> {
     if (1..=COMPLIANCE_BATCH_MAX).contains(&length) {
         return Ok(());
     }
-    Err(Invalid::new(field, format!("1 to {COMPLIANCE_BATCH_MAX} of them, not {length}")))
+    Err(Invalid::new(
+        field,
+        format!("The list has {length} entries. Send 1 to {COMPLIANCE_BATCH_MAX} in one request."),
+    ))
 }
 
 fn check_may_report(context: &ApplyContext<'_>, machine: &MachineId) -> Result<(), ApplyError> {
     if speaks_for(context.state, context.by(), Operation::ReportCompliance, machine)? {
         return Ok(());
     }
-    Err(Refusal::Denied(format!("{} may not report the compliance of machine {machine}", context.by()))
-        .into())
+    Err(Refusal::Denied(format!(
+        "{} may not report the compliance of computer {machine}. An agent can act only for the computer \
+         that it is enrolled as: check the computer's name",
+        context.by()
+    ))
+    .into())
 }
 
 fn checked(context: &ApplyContext<'_>, report: &MachineReport) -> Result<MachineReport, ApplyError> {
@@ -182,8 +184,7 @@ fn store(
     mut edit: Option<AccessEdit>,
 ) -> Result<Vec<UploadOutcome>, StateError> {
     let machine = lookup::machine(context.state, id)?;
-    let MergedReports { outcomes, last, .. } =
-        merge(context, (id, machine.as_ref()), reports, edit.as_mut())?;
+    let MergedReports { outcomes, last } = merge(context, (id, machine.as_ref()), reports, edit.as_mut())?;
     let machine =
         machine.map(|record| rotation::retire_by_report(context, record, edit.as_ref())).transpose()?;
     let outcomes = outcomes.into_iter().map(|merged| accepted_outcome(merged, machine.as_ref())).collect();
@@ -192,7 +193,7 @@ fn store(
         edit.as_ref().filter(|edit| edit.is_repeated).map(|_| lookup::last_contact(context.state, id));
     match repeated.transpose()?.flatten() {
         Some(contact) => context.state.put(&LastContact { said: last, ..contact }),
-        None => machine::note_contact(context, machine, id, Vec::new(), last)?,
+        None => machine::note_contact(context, machine, id, last)?,
     }
     edit.map(|edit| edit.finish(context)).transpose()?;
     Ok(outcomes)
@@ -210,8 +211,6 @@ struct MergedReports {
     outcomes: Vec<Merged>,
     /// The newest report, for the row of the last check-in.
     last: Option<LastReport>,
-    /// The users in the reports, with their times.
-    seen: Vec<(UserName, Timestamp)>,
 }
 
 /// Merges reports into a computer's stored report and history, and records their users in `edit`.
@@ -235,7 +234,7 @@ fn merge(
             edit.note_late_report(context, machine, &report)?;
         }
     }
-    let ReportMerger { mut last, seen, record, name_before, is_replaced, history, .. } = merger;
+    let ReportMerger { mut last, record, name_before, is_replaced, history, .. } = merger;
     let writes = history.map(ComplianceHistory::into_writes);
     if let Some(record) = record.filter(|_| is_replaced) {
         context.state.put(&record);
@@ -247,7 +246,7 @@ fn merge(
     if let Some(last) = &mut last {
         settle_confirmations(context, id, last)?;
     }
-    Ok(MergedReports { outcomes: merged, last, seen })
+    Ok(MergedReports { outcomes: merged, last })
 }
 
 fn confirm(context: &mut ApplyContext<'_>, contact: &Contact) -> Result<UploadOutcome, StateError> {
@@ -260,19 +259,16 @@ fn confirm(context: &mut ApplyContext<'_>, contact: &Contact) -> Result<UploadOu
         return Ok(changed);
     }
     let machine = lookup::machine(context.state, &contact.machine)?;
-    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        return earlier::confirm(context, (&contact.machine, machine), last, merged);
-    }
     let mut edit = AccessEdit::of(context, &contact.machine, machine.as_ref())?;
     // Only the device that sent the stored report may confirm it.
-    if !edit.access.is_level_12 && !edit.is_reporter() {
+    if !edit.is_reporter() {
         return Ok(changed);
     }
     if edit.access.life.retirement().is_some_and(|retirement| contact.at > retirement.since) {
         life::end_retirement(context, &mut edit, false);
     }
     // Refresh the report's users only every 12 hours.
-    if !edit.is_reporter() || is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at) {
+    if is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at) {
         let stored: ComplianceRecord = context.state.required(&contact.machine.row_key())?;
         edit.reported(context, machine.as_ref(), (&stored.report, last.at))?;
     }
@@ -280,7 +276,7 @@ fn confirm(context: &mut ApplyContext<'_>, contact: &Contact) -> Result<UploadOu
     let machine =
         machine.map(|record| rotation::retire_by_report(context, record, Some(&edit))).transpose()?;
     let outcome = accepted_outcome(merged, machine.as_ref());
-    machine::note_contact(context, machine, &contact.machine, Vec::new(), Some(last))?;
+    machine::note_contact(context, machine, &contact.machine, Some(last))?;
     edit.finish(context)?;
     Ok(outcome)
 }
@@ -316,10 +312,7 @@ pub(crate) fn join(
     let mut stored = Vec::new();
     if let Some(ComplianceRecord { report, .. }) = lookup::compliance(context.state, from)? {
         let reports = vec![MachineReport { machine: into.clone(), ..report }];
-        stored = match legacy::NO_ASSIGNMENTS.holds(context.state)? {
-            true => earlier::store(context, into, reports)?,
-            false => store(context, into, reports, None)?,
-        };
+        stored = store(context, into, reports, None)?;
     }
     agents::join(context, from, into, agents::is_newest(&stored))?;
     let mut last = lookup::last_report(context.state, into)?;

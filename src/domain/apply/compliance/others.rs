@@ -23,7 +23,7 @@ use crate::state::{RowsExt as _, StateError};
 /// rejected or the main report comes from an authoritative sender.
 pub(super) fn must_yield(context: &ApplyContext<'_>, edit: &AccessEdit) -> Result<bool, StateError> {
     let access = &edit.access;
-    if access.is_level_12 || access.is_authoritative(edit.device) {
+    if access.is_authoritative(edit.device) {
         return Ok(false);
     }
     let is_report_authoritative = match access.reporter {
@@ -61,8 +61,7 @@ pub(super) fn store_beside(
 /// importer and a device describe the same installation, so neither saves the other's report.
 pub(super) fn make_way(context: &mut ApplyContext<'_>, edit: &AccessEdit) -> Result<(), StateError> {
     let reporter = edit.access.reporter.and_then(|(device, _)| device);
-    if let Some(other) =
-        reporter.filter(|_| !edit.access.is_level_12 && edit.device.is_some() && !edit.is_reporter())
+    if let Some(other) = reporter.filter(|_| edit.device.is_some() && !edit.is_reporter())
         && let Some(stored) = lookup::compliance(context.state, &edit.access.machine)?
     {
         store_other_report(context, other, stored.report, stored.at)?;
@@ -92,7 +91,7 @@ fn store_other_report(
 /// and that of the device which sent the main report. Also records whether that device is authoritative.
 pub(crate) fn follow_access(context: &mut ApplyContext<'_>, access: &Computer) -> Result<(), StateError> {
     let reporter = access.reporter.and_then(|(device, _)| device);
-    if access.is_level_12 || access.devices.is_empty() {
+    if access.devices.is_empty() {
         return Ok(());
     }
     let now = context.at;
@@ -139,7 +138,7 @@ pub(crate) fn reconsider(
         }
         None => None,
     };
-    let Some(report) = last_report.filter(|_| !edit.access.is_level_12) else { return Ok(()) };
+    let Some(report) = last_report else { return Ok(()) };
     make_way(context, &edit)?;
     edit.is_repeated = true;
     store(context, &machine.id, vec![report], Some(edit)).map(drop)

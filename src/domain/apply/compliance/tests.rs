@@ -14,7 +14,6 @@ use crate::machines::MachineRecord;
 use crate::machines::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
 use crate::machines::reported::history::{CHANGES_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_DAYS};
 use crate::machines::reported::{HistoryIndex, StateAt, VolumeReport};
-use crate::state::features::{FeatureLevel, FeatureLevelRecord};
 use crate::state::memory::Memory;
 use crate::state::{Encode, Row, Rows, State, Table, encoding};
 use crate::testing::{apply, command, initialize, report};
@@ -92,8 +91,6 @@ impl MeteredState {
     fn begin() -> Self {
         let mut metered = Self::default();
         metered.apply(Role::Node, 0, initialize(1));
-        let level = FeatureLevel::COMPLIANCE;
-        metered.put(&FeatureLevelRecord { level, raised_at: Timestamp(0) });
         metered
     }
 

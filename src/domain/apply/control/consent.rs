@@ -165,7 +165,11 @@ impl ControlledAction {
         }
         request.machines += added.len() as u64;
         if request.machines > LISTED_MAX {
-            return Err(Invalid::new("machines", format!("at most {LISTED_MAX} in one request")).into());
+            return Err(Invalid::new(
+                "machines",
+                format!("The list is too long. Split it, and send at most {LISTED_MAX} in one request."),
+            )
+            .into());
         }
         if !is_new && !added.is_empty() {
             request.revise();
@@ -306,7 +310,10 @@ pub(crate) fn decide(
     }
     let id = request.id;
     if id != decide.approval {
-        let why = format!("the list of that request has grown: look at request {id}, and grant that");
+        let why = format!(
+            "computers were added to that request since you looked at it. Review request {id}, and approve \
+             that one"
+        );
         return Ok(Err(Refusal::Conflict(why)));
     }
     // The policy lists who may approve requests for many keys, and may have changed since an earlier grant.
@@ -314,7 +321,9 @@ pub(crate) fn decide(
     let is_valid_approver =
         |by: &Identity| !request.deed.is_many() || policy.may_approve(by, &request.asked_by.person()).is_ok();
     if request.granted_by.as_ref().is_some_and(is_valid_approver) {
-        return Ok(Err(Refusal::Conflict(format!("request {id} is granted already"))));
+        return Ok(Err(Refusal::Conflict(format!(
+            "request {id} is already approved. The person who asked can now repeat the action"
+        ))));
     }
     audit_decision(context, &request, true);
     if request.deed.is_many() {

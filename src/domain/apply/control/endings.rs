@@ -9,7 +9,6 @@ use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::apply::ApplyContext;
 use crate::cluster::recipients::OfflineRecipients;
 use crate::compliance::Exemption;
-use crate::legacy;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
@@ -22,12 +21,7 @@ const PAGE_ROWS: usize = 1_024;
 /// Cancels the requests of `person` and takes back their grants. Returns whether there were any.
 pub(crate) fn end_consents_of(context: &mut ApplyContext<'_>, person: &str) -> Result<bool, StateError> {
     let has_lost_access = |by: &Identity| by.role != Role::Node && by.person() == person;
-    Ok(is_enforced(context)?
-        && (end_consents(context, &has_lost_access)? | end_exemption_requests(context, &has_lost_access)?))
-}
-
-fn is_enforced(context: &ApplyContext<'_>) -> Result<bool, StateError> {
-    Ok(!legacy::SIX_SECOND_PERSONS.holds(context.state)?)
+    Ok(end_consents(context, &has_lost_access)? | end_exemption_requests(context, &has_lost_access)?)
 }
 
 /// Cancels the requests of everyone whom `has_lost_access` selects, and takes back their grants. Returns whether there
@@ -49,9 +43,6 @@ fn end_requests_and_grants(
     loses_requests: &dyn Fn(&Identity) -> bool,
     loses_grants: &dyn Fn(&Identity) -> bool,
 ) -> Result<bool, StateError> {
-    if !is_enforced(context)? {
-        return Ok(false);
-    }
     let mut has_ended = false;
     for request in Request::queue(context.state, context.at)? {
         if loses_requests(&request.asked_by) {

@@ -8,7 +8,6 @@
 //! | `many` | requests for many keys, and their pages |
 //! | `names` | imported names, OUs and name links that count against that limit |
 //! | `need` | how a key keeps its need for approval |
-//! | `upgrade` | migration of the requests that were pending at feature level 12 |
 //! | `users` | imported changes to the users of a computer |
 
 pub(super) mod consent;
@@ -17,7 +16,6 @@ pub(super) mod import_limit;
 pub(super) mod many;
 pub(super) mod names;
 pub(super) mod need;
-pub(super) mod upgrade;
 pub(super) mod users;
 
 use super::{ApplyContext, ApplyError, requests};
@@ -33,7 +31,7 @@ use crate::state::rows::ONLY_ROW;
 
 /// Switches two-person control on or off. Switching it off requires approval.
 pub(super) fn switch(context: &mut ApplyContext<'_>, is_on: bool) -> Result<Reply, ApplyError> {
-    context.check_role_or_member(Operation::SetPolicy, "does not switch two-person control")?;
+    context.check_role_or_member(Operation::SetPolicy, "switch two-person control")?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }

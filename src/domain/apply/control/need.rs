@@ -15,7 +15,6 @@ use crate::access::records::usage::FormerUser;
 use crate::apply::access::access_of;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
-use crate::legacy;
 use crate::state::StateError;
 use crate::state::growth::AddedRow as _;
 
@@ -26,9 +25,6 @@ pub(crate) fn keep_with_key(
     key: &KeyRecord,
     is_leaving: bool,
 ) -> Result<(), StateError> {
-    if legacy::SIX_SECOND_PERSONS.holds(context.state)? {
-        return Ok(());
-    }
     let (policy, before) = (crate::policy::in_force(context.state)?, KeyPast::of(context.state, key.id)?);
     let (demands, computer, mut past) =
         (ApprovalPatterns::of(&policy), access_of(context, &key.machine)?, before.clone());
@@ -70,9 +66,7 @@ pub(crate) fn keep_with_machine(
     before: &[Assignment],
 ) -> Result<(), StateError> {
     let mut pairs = before.iter().zip(&computer.assignments);
-    if computer.is_level_12
-        || (before.len() <= computer.assignments.len() && pairs.all(|(old, new)| old.user == new.user))
-    {
+    if before.len() <= computer.assignments.len() && pairs.all(|(old, new)| old.user == new.user) {
         return Ok(());
     }
     let policy = crate::policy::in_force(context.state)?;
@@ -117,7 +111,7 @@ pub(crate) fn keep_with_names<'a>(
     let policy = crate::policy::in_force(context.state)?;
     let demands = ApprovalPatterns::of(&policy);
     let mut before = Vec::new();
-    if demands.names_people() && !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
+    if demands.names_people() {
         // A new link can also disprove the assumption that the same name in two domains is one person.
         for name in BTreeSet::from_iter(names.iter().flat_map(|name| policy.domains.names_of(name))) {
             before.push((demands.on_user(context.state, &name)?, name));

@@ -43,11 +43,7 @@ pub(crate) struct UsersBefore {
 }
 
 impl UsersBefore {
-    /// `None` up to feature level 12, which neither limits nor audits imported users.
-    pub fn of(context: &ApplyContext<'_>, computer: &Computer) -> Result<Option<Self>, StateError> {
-        if computer.is_level_12 {
-            return Ok(None);
-        }
+    pub fn of(context: &ApplyContext<'_>, computer: &Computer) -> Result<Self, StateError> {
         // One import may add the users of a computer row by row. That does not count as changing existing users.
         let is_from_this_import = |assignment: &Assignment| {
             matches!(assignment.source, AssignedBy::Import { run, .. } if Some(run) == context.import)
@@ -55,11 +51,11 @@ impl UsersBefore {
         };
         let is_on = approvals::is_on(context.state)?;
         let rows = is_on.then(|| Box::new((computer.released.clone(), computer.usage.clone())));
-        Ok(Some(Self {
+        Ok(Self {
             users: users_of(computer),
             counts_all_changes: is_on && !computer.current().all(is_from_this_import),
             rows,
-        }))
+        })
     }
 
     /// Accepts the change of users in `computer`, or rolls it back if it has to wait for approval. Returns whether it was
@@ -211,8 +207,8 @@ fn newly_closed(
     access: &MachineAccess,
     before: &MachineAccess,
 ) -> Result<Vec<KeyRecord>, StateError> {
-    let changes = access.all_changes_of_owner();
-    if changes == before.all_changes_of_owner() {
+    let changes = access.changes_of_owner();
+    if changes == before.changes_of_owner() {
         return Ok(Vec::new());
     }
     let mut trial = access.clone();

@@ -20,7 +20,6 @@ use crate::access::lookup;
 use crate::apply::ApplyContext;
 use crate::keys::rotation::{MachineKeyState, key_of};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
-use crate::legacy;
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 
 /// Replaced keys are archived whenever the number of unarchived keys is a multiple of this.
@@ -66,15 +65,11 @@ pub(crate) fn archive_if_due(
     keys: &mut Vec<MachineKey>,
 ) -> Result<bool, StateError> {
     let has_free_slot = |keys: &Vec<MachineKey>| keys.len() < KEYS_PER_MACHINE_MAX;
-    if legacy::FIXED_NUMBER_OF_KEYS.holds(context.state)? {
-        return Ok(has_free_slot(keys));
-    }
     let Some(first) = keys.first().filter(|_| keys.len().is_multiple_of(ARCHIVE_INTERVAL_KEYS)) else {
         return Ok(has_free_slot(keys));
     };
     let id = first.machine.clone();
-    let access =
-        if legacy::RIGHTS_BY_NAME.holds(context.state)? { None } else { lookup::access(context.state, &id)? };
+    let access = lookup::access(context.state, &id)?;
     // An unverified device gets half of the daily limit, so that an impostor leaves some for the real device.
     let is_authoritative =
         access.as_ref().is_none_or(|access| access.is_authoritative(context.command.source.device()));

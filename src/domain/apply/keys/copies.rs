@@ -10,19 +10,14 @@ use strongroom_values::sealed::Fingerprint;
 use super::capacity;
 use crate::apply::ApplyContext;
 use crate::apply::access::{edit_id, reveal};
-use crate::keys::rotation::MachineKeyState;
-use crate::keys::sources::{COPIES_MAX, IndexProgress, SecretRecord};
+use crate::keys::sources::{COPIES_MAX, SecretRecord};
 use crate::keys::{KeyRecord, MachineKey};
-use crate::legacy;
 use crate::reports::lookup;
-use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// An escrow is compared with at most this many copies, the newest. A thousand clones of one image must not cost a
 /// million reads.
 const COMPARED_MAX: usize = 16;
-/// How many keys from older releases one log entry adds to the index of secrets.
-const INDEXED_PER_ENTRY: usize = 512;
 
 /// The newest keys that have `secret`.
 pub(crate) fn newest(
@@ -40,11 +35,8 @@ pub(crate) fn unarchived_on(
     fingerprint: Fingerprint,
 ) -> Result<Vec<MachineKey>, StateError> {
     let SecretRecord { mut keys, former_ids, .. } = SecretRecord::read(context.state, fingerprint)?;
-    // Scan the computer's keys if the index of secrets may be incomplete: it drops copies when there are many, and
-    // lacks the keys of older releases until they are all indexed.
-    let mut listed = if keys.len() + former_ids.len() > COMPARED_MAX
-        || context.state.row::<IndexProgress>(ONLY_ROW)?.is_some()
-    {
+    // Scan the computer's keys if the index of secrets may be incomplete: it drops copies when there are many.
+    let mut listed = if keys.len() + former_ids.len() > COMPARED_MAX {
         capacity::unarchived(context, machine)?
     } else {
         keys.sort_unstable();
@@ -65,19 +57,13 @@ pub(crate) fn note(
     let mut secret = SecretRecord::read(context.state, fingerprint)?;
     let is_new = !secret.keys.contains(&id);
     if is_new {
-        add(&mut secret, id);
+        secret.add(id);
         context.state.put(&secret);
     }
     if let Some(seen_at) = secret.seen_at {
         reveal::mark_seen(context, id, seen_at)?;
     }
     if is_new && secret.keys.len() > 1 { update_shared_marks(context, fingerprint) } else { Ok(()) }
-}
-
-fn add(secret: &mut SecretRecord, id: KeyId) {
-    secret.former_ids.retain(|former| *former != id);
-    secret.keys.push(id);
-    secret.keys.drain(..secret.keys.len().saturating_sub(COPIES_MAX));
 }
 
 /// Records that the secret of `key` was revealed at the time `at`, and marks every copy as disclosed.
@@ -87,9 +73,6 @@ pub(crate) fn disclose(
     at: Timestamp,
 ) -> Result<(), StateError> {
     reveal::mark_seen(context, key.id, at)?;
-    if legacy::NO_INDEX_OF_SECRETS.holds(context.state)? {
-        return Ok(());
-    }
     let mut secret = SecretRecord::read(context.state, key.fingerprint)?;
     if secret.seen_at.is_none() {
         secret.seen_at = Some(at);
@@ -112,7 +95,7 @@ pub(crate) fn replace(
     secret.keys.retain(|id| *id != key.id);
     secret.former_ids.push(key.id);
     secret.former_ids.drain(..secret.former_ids.len().saturating_sub(COPIES_MAX));
-    new.into_iter().for_each(|new| add(&mut secret, new));
+    new.into_iter().for_each(|new| secret.add(new));
     context.state.put(&secret);
     Ok(())
 }
@@ -146,31 +129,4 @@ pub(crate) fn update_shared_marks(
         }
     }
     Ok(())
-}
-
-/// Adds the next keys from older releases to the index of secrets. No key changes: if a secret was revealed before the
-/// upgrade, a copy is marked as disclosed when it is next sent.
-pub(crate) fn index(context: &mut ApplyContext<'_>, after: Option<KeyId>) -> Result<(), StateError> {
-    let keys = lookup::keys_after(context.state, after, INDEXED_PER_ENTRY)?;
-    match keys.get(INDEXED_PER_ENTRY - 1) {
-        Some(last) => context.state.put(&IndexProgress { after: last.id }),
-        None => context.state.delete::<IndexProgress>(ONLY_ROW),
-    }
-    for key in keys {
-        let mut secret = SecretRecord::read(context.state, key.fingerprint)?;
-        let MachineKeyState { key, history } = MachineKeyState::of(context.state, key)?;
-        let seen_at = history.disclosed_at.or((key.state == KeyState::Disclosed).then_some(context.at));
-        secret.seen_at = secret.seen_at.or(seen_at);
-        if !secret.keys.contains(&key.id) {
-            add(&mut secret, key.id);
-        }
-        context.state.put(&secret);
-    }
-    Ok(())
-}
-
-/// Indexes the next keys, and returns whether the index was still incomplete.
-pub(crate) fn index_more(context: &mut ApplyContext<'_>) -> Result<bool, StateError> {
-    let Some(IndexProgress { after }) = context.state.row(ONLY_ROW)? else { return Ok(false) };
-    index(context, Some(after)).map(|()| true)
 }

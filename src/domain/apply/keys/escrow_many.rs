@@ -16,7 +16,6 @@ use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::command::filing::SealingRequest;
 use crate::command::{Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Reply};
-use crate::legacy;
 use crate::policy::Operation;
 use crate::state::StateError;
 
@@ -29,7 +28,7 @@ pub const ESCROWS_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;
 pub(crate) fn apply(context: &mut ApplyContext<'_>, escrows: &[BatchedEscrow]) -> Result<Reply, ApplyError> {
     check(context, escrows.iter().map(|batched| &batched.escrow))?;
     imports::begin(context)?;
-    let import = (!legacy::IMPORT_IS_CONTACT.holds(context.state)?).then_some(context.command.request);
+    let import = Some(context.command.request);
     let offers = escrows.iter().map(|BatchedEscrow { request, escrow }| {
         (*request, Offer { import, ..Offer::direct(escrow, KeyState::Active) })
     });
@@ -81,12 +80,15 @@ fn check<'a>(
     context: &ApplyContext<'_>,
     escrows: impl ExactSizeIterator<Item = &'a Escrow>,
 ) -> Result<(), ApplyError> {
-    context.check_role(Operation::EscrowMany, "may not import keys and machines")?;
+    context.check_role(Operation::EscrowMany, "import keys and machines")?;
     check_count("escrows", escrows.len(), ESCROWS_PER_ENTRY_MAX)?;
     let size = |escrow: &Escrow| sealed::sealed_bytes(&escrow.sealed, &escrow.sealed_package);
     let bytes: usize = escrows.map(size).sum();
     if bytes > ESCROWS_PER_ENTRY_MAX_BYTES {
-        let expected = format!("at most {ESCROWS_PER_ENTRY_MAX_BYTES} sealed bytes at once, not {bytes}");
+        let expected = format!(
+            "The keys are too large for one request ({bytes} bytes when encrypted; the limit is \
+             {ESCROWS_PER_ENTRY_MAX_BYTES}). Send fewer keys at once."
+        );
         return Err(Invalid::new("escrows", expected).into());
     }
     Ok(())
@@ -129,7 +131,8 @@ fn apply_one(
         Reply::Unfinished => EscrowAnswer::Deferred,
         // The request id was used for something else.
         _ => EscrowAnswer::Refused(Refusal::Conflict(format!(
-            "request id {} was used for another request: draw a new one for each",
+            "the request ID {} was already used for a different request. Use a new ID (or idempotency key) \
+             for each new request",
             request
         ))),
     })

@@ -19,7 +19,6 @@ use crate::command::filing::{KeyPlace, SealingRequest};
 use crate::keys::lookup::FIND_ROWS_MAX;
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
-use crate::legacy;
 use crate::reports::lookup;
 use crate::salvage::HELD_INDEFINITELY;
 use crate::state::growth::AddedRow as _;
@@ -158,7 +157,7 @@ pub(crate) fn store(
     }
     if old.machine != new.machine {
         let (stored_machine, now) = (lookup::machine(context.state, &new.machine)?, context.at);
-        machine::note_machine(context, stored_machine, &new.machine, Vec::new())?;
+        machine::note_machine(context, stored_machine, &new.machine)?;
         edit_id(context, &new.machine, |access| access.life.restart_purge_wait(now))?;
     }
     let was_archived = detach_from_machine(context, old)?;
@@ -293,8 +292,7 @@ pub(crate) fn change_state(
     let sources = KeySources::read(context.state, key_id)?;
     // An officer's withdrawal ends a hold against purging, so it is audited even if the key was already withdrawn.
     let is_officer_confirming = withdrawal == Some(Withdrawal::ByOfficer)
-        && (holds::lift(context, key_id)? == Some(HELD_INDEFINITELY) || sources.withdrawal != withdrawal)
-        && !legacy::PURGE_TAKES_ANY_KEY.holds(context.state)?;
+        && (holds::lift(context, key_id)? == Some(HELD_INDEFINITELY) || sources.withdrawal != withdrawal);
     context.state.put(&KeySources { withdrawal, ..sources });
     if state == key.state && !is_officer_confirming {
         return Ok(());

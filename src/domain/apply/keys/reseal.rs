@@ -43,7 +43,7 @@ pub fn sealed_digest(key: &KeyRecord) -> [u8; 32] {
 }
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, step: &Reseal) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::Reseal, "does not seal keys anew")?;
+    context.check_role(Operation::Reseal, "seal keys anew")?;
     if !(1..=RESEAL_ROWS_MAX).contains(&step.rows) {
         return Err(Invalid::new("rows", format!("1 to {RESEAL_ROWS_MAX}, not {}", step.rows)).into());
     }
@@ -75,16 +75,20 @@ fn begin_or_continue_pass(context: &ApplyContext<'_>, step: &Reseal) -> Result<R
     let pass = lookup::resealing(context.state)?.filter(|pass| pass.key_version == key_version);
     match (pass, step.after) {
         (Some(pass), Some(after)) if pass.after == Some(after) && !pass.done => Ok(pass),
-        (Some(pass), None) if !pass.done || pass.left == 0 => {
-            Err(Refusal::Conflict(format!("the pass for data key {key_version} has begun already")).into())
-        }
+        (Some(pass), None) if !pass.done || pass.left == 0 => Err(Refusal::Conflict(format!(
+            "the cluster is already re-encrypting its recovery keys with encryption key {key_version}. \
+                 No action is needed"
+        ))
+        .into()),
         (_, None) => {
             let (resealed, left, done, dropped) = (0, 0, false, false);
             Ok(ResealRecord { key_version, after: None, to_do: step.to_do, resealed, left, done, dropped })
         }
-        (_, Some(after)) => {
-            Err(Refusal::Conflict(format!("no pass for data key {key_version} stands at {after}")).into())
-        }
+        (_, Some(_)) => Err(Refusal::Conflict(format!(
+            "this step of re-encrypting the recovery keys with encryption key {key_version} is out of \
+                 date, and was skipped. No action is needed"
+        ))
+        .into()),
     }
 }
 
@@ -119,19 +123,26 @@ pub(crate) fn apply_drop(
     context: &mut ApplyContext<'_>,
     keyring: &KeyringRecord,
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::Reseal, "does not seal keys anew")?;
+    context.check_role(Operation::Reseal, "seal keys anew")?;
     nodes::check_keyring(keyring)?;
     let stored: KeyringRecord = context.state.required(ONLY_ROW)?;
     let current = stored.current_key_version;
     let is_complete =
         |pass: &ResealRecord| pass.key_version == current && pass.done && pass.left == 0 && !pass.dropped;
     let Some(pass) = lookup::resealing(context.state)?.filter(is_complete) else {
-        let why = format!("older data keys than {current} are needed, or dropped already");
+        let why = format!(
+            "the cluster's encryption keys before version {current} were not deleted now, because they are \
+             still in use or already deleted. No action is needed"
+        );
         return Err(Refusal::Conflict(why).into());
     };
     nodes::check_follows(&stored, keyring)?;
     if keyring.current_key_version != current {
-        return Err(Refusal::Conflict(format!("the data key that is kept must be {current}")).into());
+        return Err(Refusal::Conflict(format!(
+            "the cluster's old encryption keys were not deleted, because its current one (version \
+             {current}) would not have been kept. Report this as a bug"
+        ))
+        .into());
     }
     context.state.put(keyring);
     context.state.put(&ResealRecord { dropped: true, ..pass });

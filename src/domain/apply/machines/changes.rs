@@ -13,7 +13,6 @@ use crate::access::records::control::Control;
 use crate::access::records::labels::MachineLabel;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Command;
-use crate::legacy;
 use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
@@ -61,7 +60,7 @@ pub(crate) fn count(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let Some(import) = context.import else { return Ok(()) };
     let (machines, users) = (&context.imported.machines, &context.imported.changed);
     let is_unchanged = machines.added.is_empty() && machines.retired == 0 && users.is_empty();
-    if is_unchanged || legacy::UNCOUNTED_IMPORTS.holds(context.state)? {
+    if is_unchanged {
         return Ok(());
     }
     let mut totals = ImportChanges::of(context.state, import)?;

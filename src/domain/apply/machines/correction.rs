@@ -25,14 +25,18 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, correction: &Correction) -> 
     if let Correction::UndoImport { import, keys, machines } = correction {
         return undo::apply(context, *import, keys, machines);
     }
-    context.check_role(Operation::Correct, "may not correct or erase machines, keys and people")?;
+    context.check_role(Operation::Correct, "correct or erase machines, keys and people")?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
     match correction {
         Correction::Rename { machine, to } => rename(context, machine, to)?,
         Correction::Merge { machine, into } if machine == into => {
-            return Err(Invalid::new("into", format!("another machine than {machine}")).into());
+            return Err(Invalid::new(
+                "into",
+                format!("{machine} cannot be merged into itself. Name the other computer."),
+            )
+            .into());
         }
         Correction::Merge { machine, into } => {
             merge::join(context, &known_machine(context, machine)?.id, &known_machine(context, into)?.id)?
@@ -77,18 +81,21 @@ fn check(correction: &Correction) -> Result<(), Invalid> {
         Correction::UndoImport { keys, machines, .. } => keys.len() + machines.len(),
         _ => 0,
     };
-    let too_many =
-        || Invalid::new("machines", format!("at most {REFILED_PER_ENTRY_MAX} at once, not {count}"));
+    let too_many = || {
+        Invalid::new(
+            "machines",
+            format!("The list has {count} entries. Send at most {REFILED_PER_ENTRY_MAX} in one request."),
+        )
+    };
     if count <= REFILED_PER_ENTRY_MAX { Ok(()) } else { Err(too_many()) }
 }
 
 fn known_machine(context: &ApplyContext<'_>, id: &MachineId) -> Result<MachineRecord, ApplyError> {
-    Ok(lookup::machine(context.state, id)?
-        .ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")))?)
+    Ok(lookup::machine(context.state, id)?.ok_or_else(|| Refusal::unknown_machine(id))?)
 }
 
 fn stored_key(context: &ApplyContext<'_>, id: KeyId) -> Result<KeyRecord, ApplyError> {
-    Ok(lookup::key(context.state, id)?.ok_or_else(|| Refusal::NotFound(format!("no key {id} is kept")))?)
+    Ok(lookup::key(context.state, id)?.ok_or_else(|| Refusal::unknown_key(id))?)
 }
 
 fn change_machine(
@@ -118,7 +125,11 @@ fn rename(context: &mut ApplyContext<'_>, id: &MachineId, to: &MachineId) -> Res
     known_machine(context, id)?;
     to.check_is_one()?;
     if to.is_stand_in() {
-        return Err(Invalid::new("to", "a name of a computer: this one stands for none").into());
+        return Err(Invalid::new(
+            "to",
+            "This name is a placeholder for keys without a computer. Give the name of a real computer.",
+        )
+        .into());
     }
     let other = match resolve(context.state, to, "")? {
         NamedMachine::Known(other) | NamedMachine::OfNewDomain(other) => {
@@ -132,7 +143,8 @@ fn rename(context: &mut ApplyContext<'_>, id: &MachineId, to: &MachineId) -> Res
         _ if id == to => Ok(()),
         Some(other) if !has_begun => {
             let why = format!(
-                "{to} is the name of machine {other}; if both are one computer, run `strongroom machine merge {id} --into {other}`"
+                "the name {to} already belongs to computer {other}. Choose another name. If both are the \
+                 same computer, run `strongroom machine merge {id} --into {other}`"
             );
             Err(Refusal::Conflict(why).into())
         }
@@ -217,8 +229,9 @@ fn restore_withheld(context: &mut ApplyContext<'_>, key: KeyRecord) -> Result<()
         context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
     } else if edit.access.withheld.contains(&key_id) {
         return Err(Refusal::Conflict(format!(
-            "key {key_id} is withheld because a device that is not trusted sent it: see `strongroom machine show \
-             {machine}`, and `strongroom machine device accept` if the device is right"
+            "users do not get key {key_id}, because the device that sent it is not verified. Check the \
+             device with `strongroom machine show {machine}`. If it is the right one, run `strongroom \
+             machine device accept {machine}`"
         ))
         .into());
     }
@@ -230,9 +243,12 @@ fn rotate(context: &mut ApplyContext<'_>, machine: &MachineRecord) -> Result<(),
     let (access, keys) = (access_of(context, &machine.id)?, keys_of(context.state, machine)?);
     let to_rotate: Vec<KeyId> = access.current_keys(&keys).map(|current| current.key.id).collect();
     if to_rotate.is_empty() {
-        return Err(
-            Refusal::Conflict(format!("{} has no key in use that could be replaced", machine.id)).into()
-        );
+        return Err(Refusal::Conflict(format!(
+            "{} has no current key, so there is nothing to rotate. Check that its agent is enrolled and \
+                 its disk is encrypted",
+            machine.id
+        ))
+        .into());
     }
     let now = context.at;
     to_rotate.iter().try_for_each(|key| reveal::mark_seen(context, *key, now))?;

@@ -24,11 +24,9 @@ use crate::compliance::Exemption;
 use crate::keys::KEYS_PER_MACHINE_MAX;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
-use crate::legacy;
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::ComplianceRecord;
 use crate::machines::{MachineRecord, UserMachine};
-use crate::policy::is_second;
 use crate::reports::lookup;
 use crate::salvage::Subject;
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
@@ -42,9 +40,16 @@ pub(crate) fn purge(context: &mut ApplyContext<'_>, machine: &MachineRecord) -> 
     let (id, life) = (&machine.id, &access.life);
     let days = approvals::purge_days(context.state, &*crate::policy::in_force(context.state)?)?;
     let why = match life.purge_from(days) {
-        None => Some(format!("{id} is in use: run `strongroom machine retire {id}` first")),
+        None => Some(format!(
+            "{id} is still in service, and only retired computers can be purged. Run `strongroom machine \
+             retire {id}` first"
+        )),
         Some(from) if context.at < from => {
-            Some(format!("{id} can be purged from {from}: the policy has it wait {days} days"))
+            let from = from.minute();
+            Some(format!(
+                "{id} cannot be purged before {from}, because the policy keeps retired computers for {days} \
+                 days. Try again then"
+            ))
         }
         Some(_) => None,
     };
@@ -52,21 +57,16 @@ pub(crate) fn purge(context: &mut ApplyContext<'_>, machine: &MachineRecord) -> 
         return Err(Refusal::Conflict(why).into());
     }
     holds::check(context.state, &access, KEYS_PER_MACHINE_MAX + PURGED_PER_ENTRY_MAX)?;
-    let (by, has_legacy_approvals) = (context.by(), legacy::SIX_SECOND_PERSONS.holds(context.state)?);
-    let legacy_requester = life.purge_asked_by(context.at).filter(|_| has_legacy_approvals).cloned();
+    let by = context.by();
     if life.purge_asked_by(context.at).is_none() {
         // Any earlier request has expired, or the computer has received a key or been in use since it was made.
         endings::strike(context, &RequestedAction::Purge, id)?;
     }
     let action = ControlledAction::of(context, RequestedAction::Purge, Some(id))?;
-    let consent = action.consent(context)?;
-    let requester = consent.as_ref().map(|consent| consent.first().clone());
-    if let Some(requester) =
-        requester.or(legacy_requester.filter(|requester| is_second(by, &requester.person())))
-    {
+    if let Some(consent) = action.consent(context)? {
         hand_over_ids(context, id)?;
-        let reply = delete(context, machine, &requester)?;
-        if let Some(consent) = consent.filter(|_| reply != Reply::Unfinished) {
+        let reply = delete(context, machine, consent.first())?;
+        if reply != Reply::Unfinished {
             consent.use_up(context)?;
         }
         return Ok(reply);
@@ -76,9 +76,7 @@ pub(crate) fn purge(context: &mut ApplyContext<'_>, machine: &MachineRecord) -> 
         edit(context, machine, |access| access.life.purge_request = Some(request))?;
         context.audit(AuditEvent::PurgeRequested { machine: id.clone() });
     }
-    if !has_legacy_approvals {
-        consent::request_mandatory_approval(context, action)?;
-    }
+    consent::request_mandatory_approval(context, action)?;
     Ok(Reply::Corrected)
 }
 
@@ -172,10 +170,8 @@ pub(crate) fn forget(
         context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
     }
     // Record the decision even if nothing was left to erase, to complete an erasure that a salvage has brought back.
-    if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
-        Subject::Person(name).decide(context.state, context.at);
-        releases::forget(context.state, &names, context.at);
-    }
+    Subject::Person(name).decide(context.state, context.at);
+    releases::forget(context.state, &names, context.at);
     for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
         if approval.user.as_ref().is_some_and(|user| names.contains(user)) {
             context.state.delete::<Approval>(&approval.key());

@@ -18,7 +18,6 @@ use crate::apply::ApplyContext;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::keys::KEYS_PER_MACHINE_MAX;
 use crate::keys::rotation::first_keys_of;
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -186,15 +185,12 @@ fn names_in_use(rows: &dyn Rows, computer: &Computer) -> Result<Vec<MachineId>, 
 }
 
 /// Applies `change` to the computer's record, and writes the record if its [`Usage`] has changed. Does nothing if the
-/// computer is unknown, or below feature level 13.
+/// computer is unknown.
 pub(super) fn change(
     context: &mut ApplyContext<'_>,
     id: &MachineId,
     change: impl FnOnce(&dyn Rows, &mut Computer) -> Result<(), StateError>,
 ) -> Result<(), StateError> {
-    if legacy::RIGHTS_BY_NAME.holds(context.state)? {
-        return Ok(());
-    }
     let Some(machine) = lookup::machine(context.state, id)? else { return Ok(()) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
     let before = edit.access.usage.clone();

@@ -21,7 +21,6 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{ImportLog, KeySources, Withdrawal};
-use crate::legacy;
 use crate::reports::lookup;
 use crate::salvage::{Decision, HELD_INDEFINITELY, Subject};
 use crate::state::growth::AddedRow as _;
@@ -36,9 +35,6 @@ const KEYS_IN_REFUSAL_MAX: usize = 8;
 
 /// Refuses the purge of a computer if one of its first `count` keys is held.
 pub(super) fn check(rows: &dyn Rows, computer: &Computer, count: usize) -> Result<(), ApplyError> {
-    if legacy::PURGE_TAKES_ANY_KEY.holds(rows)? {
-        return Ok(());
-    }
     let (machine, doubt, mut held) = (&computer.machine, computer.doubt_about_purge(rows)?, Vec::new());
     for key in &first_keys_of(rows, machine, count)? {
         let is_withdrawn = KeySources::read(rows, key.id)?.withdrawal == Some(Withdrawal::ByOfficer);
@@ -57,16 +53,11 @@ pub(super) fn check(rows: &dyn Rows, computer: &Computer, count: usize) -> Resul
     }
     let more = if held.len() > KEYS_IN_REFUSAL_MAX { " and more" } else { "" };
     held.truncate(KEYS_IN_REFUSAL_MAX);
-    let by_import = if legacy::KEYS_ELSEWHERE_CONFLICT.holds(rows)? {
-        ""
-    } else {
-        ", an import has them under another computer,"
-    };
+
     Err(Refusal::Conflict(format!(
-        "{machine} has keys that may still be needed, because they came after its retirement{by_import} or a restore has lost a change: \
-         {}{more}. Run `strongroom key withdraw` for each that no drive has, and `strongroom key move` for each of another \
-         computer. If that has the same name, first rename and release this record. If {machine} itself is in use, run \
-         `strongroom machine reactivate {machine}`",
+        "{machine} was not purged, because it has keys that may still be needed: {}{more}. Review them with \
+         `strongroom machine show {machine}`, then follow \"A purge is refused because of keys\" in the \
+         manual (reference/records.md)",
         held.join(", ")
     ))
     .into())
@@ -230,6 +221,5 @@ pub(crate) fn lift(context: &mut ApplyContext<'_>, key: KeyId) -> Result<Option<
 
 /// Holds `key` against every retirement that begins up to the time `until`. Returns whether that extends the hold.
 fn extend(context: &mut ApplyContext<'_>, key: KeyId, until: Timestamp) -> Result<bool, StateError> {
-    Ok(!legacy::PURGE_TAKES_ANY_KEY.holds(context.state)?
-        && Decision::advance(context.state, &Subject::Hold(key).row_key(), until)?)
+    Decision::advance(context.state, &Subject::Hold(key).row_key(), until)
 }

@@ -19,16 +19,12 @@ use crate::audit::AuditEvent;
 use crate::command::filing::KeyPlace;
 use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources, UNRECORDED, Withdrawal};
 use crate::keys::{KeyOrigin, KeyRecord};
-use crate::legacy;
 use crate::reports::lookup;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// Marks the command as part of an import, and logs the import if it is new. An undone import that runs again is new.
 pub(crate) fn begin(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let id = context.command.request;
-    if legacy::NO_IMPORT_LOG.holds(context.state)? {
-        return Ok(());
-    }
     context.import = Some(id);
     if log(context)?.is_none_or(|log| log.undone_at.is_some()) {
         context.state.put(&ImportLog {
@@ -104,7 +100,7 @@ pub(crate) fn claim(
     is_new: bool,
 ) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, key.id)?;
-    let lacks_machine_for = offer.lacks_machine_for(key) && !legacy::ANY_ROW_CLAIMS.holds(context.state)?;
+    let lacks_machine_for = offer.lacks_machine_for(key);
     let import = match () {
         () if is_new => offer.import,
         // A key without claims does not depend on imports, and a row without a computer does not say where it belongs.
@@ -113,7 +109,7 @@ pub(crate) fn claim(
     };
     if import.is_some() {
         let before = sources.clone();
-        sources.claim(context.state, KeyClaim { import, ..claim_of(context, offer, key) })?;
+        sources.claim(KeyClaim { import, ..claim_of(context, offer, key) });
         if sources != before {
             context.state.put(&sources);
         }
@@ -172,7 +168,7 @@ pub(crate) fn revive(
 ) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, id)?;
     if offer.import.is_some() {
-        sources.claim(context.state, claim_of(context, offer, &context.state.required(&id.row_key())?))?;
+        sources.claim(claim_of(context, offer, &context.state.required(&id.row_key())?));
         context.state.put(&sources);
     }
     refile::change_state(context, id, verdict, "it was sent again")
@@ -198,7 +194,7 @@ pub(crate) fn claim_move(
     keep_first_place(context, key)?;
     let key = refile::move_to_place(context, key, to)?;
     let mut sources = KeySources::read(context.state, key.id)?;
-    sources.claim(context.state, KeyClaim { overrules: true, ..claim_of(context, offer, &key) })?;
+    sources.claim(KeyClaim { overrules: true, ..claim_of(context, offer, &key) });
     context.state.put(&sources);
     Ok(())
 }
@@ -214,7 +210,7 @@ pub(crate) fn keep_first_place(context: &mut ApplyContext<'_>, key: &KeyRecord) 
 
 /// Records that the salvaged `key` may have come from an unknown import among the lost changes.
 pub(crate) fn claim_salvaged(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
-    if key.escrowed_by.role == Role::Importer && !legacy::FIFTH_CLAIM_LASTS.holds(context.state)? {
+    if key.escrowed_by.role == Role::Importer {
         let claims = vec![KeyClaim { import: Some(UNRECORDED), ..lasting_claim(context, key)? }];
         let sources = KeySources::read(context.state, key.id)?;
         context.state.put(&KeySources { claims, ..sources });

@@ -8,14 +8,13 @@ use strongroom_values::deposit::RowNotes;
 use strongroom_values::ids::{MachineId, Timestamp};
 use strongroom_values::inventory::ImportedMachine;
 
-use super::{earlier, imports, machine};
+use super::{imports, machine};
 use crate::access::approvals;
 use crate::access::computer::Computer;
 use crate::apply::access::AccessEdit;
 use crate::apply::control::names::{self, Naming};
 use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::command::{ImportOutcome, Reply};
-use crate::legacy;
 use crate::machines::inventory::InventoryRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
@@ -28,7 +27,7 @@ pub(crate) fn apply<'m>(
     context: &mut ApplyContext<'_>,
     machines: impl ExactSizeIterator<Item = (&'m ImportedMachine, RowNotes)>,
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::EscrowMany, "may not import keys and machines")?;
+    context.check_role(Operation::EscrowMany, "import keys and machines")?;
     check_count("machines", machines.len(), MACHINES_PER_ENTRY_MAX)?;
     imports::begin(context)?;
     let outcomes: Vec<_> =
@@ -48,15 +47,12 @@ pub(super) fn note(
         return Ok(ImportOutcome::Refused(invalid.into()));
     }
     let id = &machine::resolve_and_note(context, &imported.machine, &imported.description.domain)?;
-    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        return earlier::import_machine(context, id, imported);
-    }
     let record = lookup::machine(context.state, id)?;
     let mut edit = AccessEdit::of(context, id, record.as_ref())?;
     let is_new = record.is_none();
     let may_name = is_new || may_describe(context, &mut edit.access, imported)?;
     let has_new_details = may_name && describe(context, id, imported)?;
-    machine::note_machine(context, record, id, Vec::new())?;
+    machine::note_machine(context, record, id)?;
     let before = (edit.access.users(), edit.access.life.clone());
     imports::apply_row_users(context, &mut edit, (&imported.users, notes), (made_at, false))?;
     if may_name {

@@ -6,7 +6,7 @@
 use strongroom_values::ids::MachineId;
 use strongroom_values::refusal::Refusal;
 
-use super::{earlier, guesses, imports, machine, merge};
+use super::{guesses, imports, machine, merge};
 use crate::access::MachineAccess;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
 use crate::access::records::guesses::Guess;
@@ -22,7 +22,6 @@ use crate::command::Reply;
 use crate::machines::inventory::InventoryRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
 use crate::state::{Row, RowsExt as _, StateExt as _};
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, labels: &[MachineLabel]) -> Result<Reply, ApplyError> {
@@ -30,9 +29,13 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, labels: &[MachineLabel]) -> 
     for label in labels {
         label.check()?;
         if !speaks_for(context.state, context.by(), Operation::Escrow, &label.machine)? {
-            return Err(
-                Refusal::Denied(format!("{} may not name machine {}", context.by(), label.machine)).into()
-            );
+            return Err(Refusal::Denied(format!(
+                "{} may not set the host name of computer {}. An agent can act only for the computer \
+                     that it is enrolled as: check the computer's name",
+                context.by(),
+                label.machine
+            ))
+            .into());
         }
     }
     if is_importer(context) {
@@ -56,7 +59,7 @@ pub(super) fn store(context: &mut ApplyContext<'_>, label: &MachineLabel) -> Res
     if existing.is_none() {
         context.imported.machines.namesakes += u64::from(id != id_by_name);
         machine::note_domain(context, &id, if domain.is_empty() { label.machine.parts().1 } else { domain })?;
-        machine::note_machine(context, None, &id, Vec::new())?;
+        machine::note_machine(context, None, &id)?;
     }
     let name = if label.name.is_empty() && id != id_by_name { label.machine.as_str() } else { &label.name };
     let serial = label.serial.as_ref().map_or("", MachineId::as_str);
@@ -67,7 +70,7 @@ pub(super) fn store(context: &mut ApplyContext<'_>, label: &MachineLabel) -> Res
         edit.access.claim_name(name);
     } else if !name.is_empty() {
         edit.access.note_name(name);
-        put_name(context, MachineName::reported(&id, name, FeatureLevel::VERSION_0_2));
+        put_name(context, MachineName::reported(&id, name));
         let mut description =
             lookup::inventory(context.state, &id)?.map(|row| row.description).unwrap_or_default();
         if is_import && description.name.is_empty() {
@@ -82,29 +85,24 @@ pub(super) fn store(context: &mut ApplyContext<'_>, label: &MachineLabel) -> Res
     }) {
         if let Some(old) = edit.access.serial.replace(serial.clone()) {
             alias_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
-            if edit.access.is_level_12 {
-                earlier::replace_computer(context, &mut edit, existing.as_ref())?;
-            }
         }
         // A serial number becomes a name under which keys can be stored only if it comes from an importer, and does not
         // already resolve to a computer. Otherwise it is only searchable.
         let resolved = resolve(context.state, serial, "")?;
         let is_name = is_import && matches!(resolved, NamedMachine::New(_));
         put_name(context, alias_rows(&id, serial).find(|row| row.is_told != is_name));
-        if !edit.access.is_level_12 {
-            let renames = &mut edit.access.usage.renames;
-            renames.guesses.retain(|guess| guess.is_used() || !guess.is_of_label(serial));
-            if is_name {
-                renames.labelled_at = renames.labelled_at.max(existing.as_ref().map(|_| context.at));
-            }
-            // Record a guess even if the serial number resolves to another computer, because an officer may type any.
-            if is_name || (is_import && resolved.id() != id) {
-                renames.note_guess(Guess::of_label(
-                    (&id, serial),
-                    SupportingImports::of(context.import),
-                    context.at,
-                ));
-            }
+        let renames = &mut edit.access.usage.renames;
+        renames.guesses.retain(|guess| guess.is_used() || !guess.is_of_label(serial));
+        if is_name {
+            renames.labelled_at = renames.labelled_at.max(existing.as_ref().map(|_| context.at));
+        }
+        // Record a guess even if the serial number resolves to another computer, because an officer may type any.
+        if is_name || (is_import && resolved.id() != id) {
+            renames.note_guess(Guess::of_label(
+                (&id, serial),
+                SupportingImports::of(context.import),
+                context.at,
+            ));
         }
     }
     if edit.access.accepts_tpm(edit.device, label.tpm) {
@@ -117,7 +115,7 @@ pub(super) fn store(context: &mut ApplyContext<'_>, label: &MachineLabel) -> Res
         && (existing.is_none() || names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
         edit.access.move_to_unit(&label.unit, &*crate::policy::in_force(context.state)?);
-        edit.access.usage.unit_import = context.import.filter(|_| !edit.access.is_level_12);
+        edit.access.usage.unit_import = context.import;
     }
     let confirms = context.import.is_some_and(|import| edit.access.is_new_to_guess(import, label));
     edit.finish(context)?;
@@ -156,16 +154,13 @@ pub(crate) fn free_id(context: &mut ApplyContext<'_>, machine: &MachineId, id: &
 /// The two possible index rows for a serial number or a former id: one that resolves it to the computer like its own
 /// name, and one (`is_told`) that only a search uses.
 pub(crate) fn alias_rows(machine: &MachineId, serial: &MachineId) -> impl Iterator<Item = MachineName> {
-    let search_row = MachineName::reported(machine, serial.as_str(), FeatureLevel::VERSION_0_2);
+    let search_row = MachineName::reported(machine, serial.as_str());
     search_row.into_iter().flat_map(|row| [MachineName { is_told: false, ..row.clone() }, row])
 }
 
 /// All index rows that may exist for a computer's other names, former ids and serial number.
 pub(crate) fn name_rows(access: &MachineAccess) -> Vec<MachineName> {
-    let search_rows = access
-        .names
-        .iter()
-        .filter_map(|name| MachineName::reported(&access.machine, name, FeatureLevel::VERSION_0_2));
+    let search_rows = access.names.iter().filter_map(|name| MachineName::reported(&access.machine, name));
     search_rows
         .chain(access.serial.iter().chain(&access.former_ids).flat_map(|id| alias_rows(&access.machine, id)))
         .collect()

@@ -126,7 +126,9 @@ pub(crate) fn mark_lost(
 ) -> Result<(), ApplyError> {
     let (machine, earlier_loss) = (edit.access.machine.clone(), edit.access.life.loss.as_ref());
     if at.is_some_and(|at| at.0 > context.at.0.saturating_add(DAY_MS)) {
-        return Err(Invalid::new("on", "a day that is not in the future").into());
+        return Err(
+            Invalid::new("on", "The date is in the future. Give today's date or an earlier one.").into()
+        );
     }
     // Reporting the same loss again must not replace the evidence with what a thief's use has reported since.
     if earlier_loss.is_some_and(|earlier_loss| at.is_none_or(|at| at == earlier_loss.at)) {

@@ -1,14 +1,13 @@
 //! Resolves computer names, and stores a computer's basic data: its record, names, domain and last check-in.
 
-use strongroom_values::ids::{MachineId, Timestamp, UserName, real_domain};
+use strongroom_values::ids::{MachineId, Timestamp, real_domain};
 
-use super::{earlier, guesses};
+use super::guesses;
 use crate::access::MachineAccess;
 use crate::access::names::{MachineName, NamedMachine, machines_of_host, reported_names, resolve};
 use crate::access::records::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::control::names::may_give_domain;
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::{LastContact, LastReport};
@@ -25,9 +24,6 @@ pub(crate) fn existing_or_new(
 ) -> Result<MachineRecord, StateError> {
     if let Some(existing) = existing {
         return Ok(existing);
-    }
-    if legacy::NEWCOMER_TAKES_NAME.holds(context.state)? {
-        return earlier::new_machine(context, id, at);
     }
     context.imported.machines.added.extend(context.import.map(|_| id.clone()));
     // Record the order of arrival: the host name without a domain keeps resolving to the computer that had it first.
@@ -50,9 +46,7 @@ pub(crate) fn resolve_and_note(
     name: &MachineId,
     domain: &str,
 ) -> Result<MachineId, StateError> {
-    if legacy::EXACT_MACHINE_NAMES.holds(context.state)?
-        || (domain.is_empty() && lookup::machine(context.state, name)?.is_some())
-    {
+    if domain.is_empty() && lookup::machine(context.state, name)?.is_some() {
         return Ok(name.clone());
     }
     let machine = resolve(context.state, name, domain)?;
@@ -74,18 +68,17 @@ pub(crate) fn note_reported_name(
     before: &str,
     after: &str,
 ) -> Result<(), StateError> {
-    if before == after || legacy::EXACT_MACHINE_NAMES.holds(context.state)? {
+    if before == after {
         return Ok(());
     }
     let names = reported_names(context.state, machine)?;
     // The device may still use the name that the import dropped, or the other way round.
-    let level = lookup::feature_level(context.state)?;
     // If two devices of one record report in turn under different names, both names must stay in the index.
     let device = context.command.source.device();
     let is_in_use = Usage::read(context.state, &machine.row_key())?
         .is_some_and(|usage| usage.has_other_named(device, before));
     if let Some(before) =
-        MachineName::reported(machine, before, level).filter(|before| !is_in_use && !names.contains(before))
+        MachineName::reported(machine, before).filter(|before| !is_in_use && !names.contains(before))
     {
         context.state.delete::<MachineName>(&before.key());
     }
@@ -108,17 +101,16 @@ pub(crate) fn note_domain(
     Ok(())
 }
 
-/// Stores a check-in of a new or existing computer, with the users seen on it and its last report. If nothing else has
+/// Stores a check-in of a new or existing computer, with its last report. If nothing else has
 /// changed, only the small [`LastContact`] row is written.
 pub(crate) fn note_contact(
     context: &mut ApplyContext<'_>,
     existing: Option<MachineRecord>,
     id: &MachineId,
-    users_seen: Vec<(UserName, Timestamp)>,
     last_report: Option<LastReport>,
 ) -> Result<(), StateError> {
     let is_known = existing.is_some();
-    note_machine(context, existing, id, users_seen)?;
+    note_machine(context, existing, id)?;
     let contact = LastContact { machine: id.clone(), at: context.at, said: last_report };
     if is_known {
         context.state.put(&contact);
@@ -128,17 +120,15 @@ pub(crate) fn note_contact(
     Ok(())
 }
 
-/// Stores a new or existing computer without counting a check-in. Only [earlier feature levels](earlier) pass
-/// `users_seen`; the current level stores users as assignments.
+/// Stores a new or existing computer without counting a check-in.
 pub(crate) fn note_machine(
     context: &mut ApplyContext<'_>,
     existing: Option<MachineRecord>,
     id: &MachineId,
-    users_seen: Vec<(UserName, Timestamp)>,
 ) -> Result<(), StateError> {
     let before = existing.clone();
-    let mut machine = existing_or_new(context, existing, id, context.at)?;
-    earlier::note_users(context, &mut machine, users_seen);
+    let machine = existing_or_new(context, existing, id, context.at)?;
+
     if before.as_ref() != Some(&machine) {
         context.state.put(&machine);
     }

@@ -132,7 +132,7 @@ fn begin(
     edit_id(context, from, |_| ())?;
     freed_names::begin_move(context, (from, into))?;
     let (existing, from_record) = (lookup::machine(context.state, into)?, access_of(context, from)?);
-    machine::note_machine(context, existing, into, Vec::new())?;
+    machine::note_machine(context, existing, into)?;
     edit_id(context, into, |access| {
         if access.absorbing.replace(from.clone()).is_none() && is_rename {
             access.life = from_record.released.life;

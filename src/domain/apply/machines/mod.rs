@@ -2,7 +2,6 @@
 
 pub(super) mod changes;
 pub(super) mod correction;
-pub(super) mod earlier;
 pub(super) mod erase;
 pub(super) mod freed_names;
 pub(super) mod guesses;

@@ -1,7 +1,7 @@
-//! Migrates the computers that were stored below feature level 7.
+//! Joins computers that are stored twice, and completes the index of their names.
 //!
-//! Those releases knew a computer only by its id. So a computer with two names was stored twice, and no computer has
-//! index rows for its other names. The leader scans all computers once, and proposes the [migration](MachineMigration)
+//! That is needed after the policy has declared two domains to be one, and for data from a time when a computer was known
+//! only by its id. The leader scans all computers once, and proposes the [migration](MachineMigration)
 //! that each needs. This module applies the migration if it is still needed.
 //!
 //! Two records of one computer are merged in steps: first the keys, in batches, resealed for the record that stays;
@@ -11,7 +11,7 @@
 use strongroom_values::ids::{Invalid, MachineId};
 use strongroom_values::typed::lower;
 
-use super::{earlier, labels, machine};
+use super::{labels, machine};
 use crate::access::MachineAccess;
 use crate::access::approvals::request::RequestedAction;
 use crate::access::computer::Computer;
@@ -26,7 +26,6 @@ use crate::command::{Reply, ResealedKey, ReviewedMachine};
 use crate::compliance::Exemption;
 use crate::keys::lookup::FIND_ROWS_MAX;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
-use crate::legacy;
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::Operation;
@@ -74,9 +73,12 @@ pub(crate) fn apply(
     context: &mut ApplyContext<'_>,
     machines: &[ReviewedMachine],
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::Reseal, "does not review machines")?;
+    context.check_role(Operation::Reseal, "review machines")?;
     if machines.len() > REVIEWED_PER_ENTRY_MAX {
-        let expected = format!("at most {REVIEWED_PER_ENTRY_MAX} at once, not {}", machines.len());
+        let expected = format!(
+            "The list has {} entries. Send at most {REVIEWED_PER_ENTRY_MAX} in one request.",
+            machines.len()
+        );
         return Err(Invalid::new("machines", expected).into());
     }
     let key_version = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
@@ -149,9 +151,6 @@ pub(crate) fn join_rest(
     into: &MachineId,
     may_reactivate: bool,
 ) -> Result<(), StateError> {
-    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        return earlier::join_rest(context, from, into);
-    }
     let domain = delete_names(context, &from.id)?;
     let machine: MachineRecord = context.state.required(&into.row_key())?;
     let mut edit = AccessEdit::without_caller(context, &machine)?;
@@ -159,9 +158,7 @@ pub(crate) fn join_rest(
     // A record has only one serial number. If that of `from` differs and keeps resolving to the computer, keep it as a
     // former id, so that a release or a purge frees it.
     if let Some((into_serial, from_serial)) = edit.access.serial.as_ref().zip(from_record.serial.clone())
-        && !(edit.access.is_level_12
-            || into_serial.has_host_of(&from_serial)
-            || from.id.has_host_of(&from_serial))
+        && !(into_serial.has_host_of(&from_serial) || from.id.has_host_of(&from_serial))
         && names::resolve(context.state, &from_serial, "")?.id() == from.id
     {
         from_record.former_ids.push(from_serial);
@@ -173,20 +170,18 @@ pub(crate) fn join_rest(
     }
     let are_both_imported = !from_record.imports.is_empty() && !edit.access.imports.is_empty();
     edit.access.absorb(from_record);
-    if !edit.access.is_level_12 {
-        if are_both_imported {
-            let changes = edit.access.changes_of_owner();
-            edit.access.close_keys_at(context.state, &changes)?;
-        }
-        let assignments_before = edit.access.assignments.clone();
-        edit.access.end_expired(context.at);
-        edit.access.bound_assignments();
-        need::keep_with_machine(context, &mut edit.access, &assignments_before)?;
-        // Cancel any request to clear the Lost status of either record: its approver did not know of the other.
-        [&from.id, into]
-            .into_iter()
-            .try_for_each(|id| endings::strike(context, &RequestedAction::EndLoss, id))?;
+    if are_both_imported {
+        let changes = edit.access.changes_of_owner();
+        edit.access.close_keys_at(context.state, &changes)?;
     }
+    let assignments_before = edit.access.assignments.clone();
+    edit.access.end_expired(context.at);
+    edit.access.bound_assignments();
+    need::keep_with_machine(context, &mut edit.access, &assignments_before)?;
+    // Cancel any request to clear the Lost status of either record: its approver did not know of the other.
+    [&from.id, into]
+        .into_iter()
+        .try_for_each(|id| endings::strike(context, &RequestedAction::EndLoss, id))?;
     for user in indexed_users(context.state, &from)?.values() {
         context.state.delete::<UserMachine>(&UserMachine::row_key(user, &from.id));
     }
@@ -196,7 +191,7 @@ pub(crate) fn join_rest(
 }
 
 /// Deletes the index rows for a computer's names, and returns its domain.
-pub(super) fn delete_names(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<String, StateError> {
+fn delete_names(context: &mut ApplyContext<'_>, id: &MachineId) -> Result<String, StateError> {
     let domain = names::domain_of(context.state, id)?;
     for name in names_of(context.state, id)? {
         context.state.delete::<MachineName>(&name.key());
@@ -205,7 +200,7 @@ pub(super) fn delete_names(context: &mut ApplyContext<'_>, id: &MachineId) -> Re
 }
 
 /// Moves the reports, the inventory, the exemption and the `domain` of `from` to `machine`, and deletes `from`.
-pub(super) fn join_records(
+fn join_records(
     context: &mut ApplyContext<'_>,
     (from, domain): (MachineRecord, &str),
     mut machine: MachineRecord,

@@ -3,7 +3,6 @@
 //! row links the id to a name. Repeating a command changes nothing.
 
 use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp};
-use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
 use super::{freed_names, guesses, imports, labels, listings, merge};
@@ -25,7 +24,6 @@ use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
 use crate::keys::rotation::{first_keys_of, keys_of};
 use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
-use crate::legacy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Row as _, Rows, RowsExt as _, StateError, StateExt as _};
@@ -36,9 +34,7 @@ pub(crate) fn apply(
     facts: &[DeviceFact],
 ) -> Result<Reply, ApplyError> {
     if !is_importer(context) {
-        return Err(
-            Refusal::Denied(format!("role {} may not import keys and machines", context.by().role)).into()
-        );
+        return Err(crate::apply::role_refusal(context.by().role, "import keys and machines").into());
     }
     check_count(
         "machines",
@@ -197,8 +193,7 @@ fn claim_repeated_keys(
                 && !key.state.is_disputed_or_withdrawn()
             {
                 note_agreement(context, &key, (source, &Vec::from_iter(context.import)), Some(import))?;
-                sources
-                    .claim(context.state, KeyClaim { import: Some(import), overrules: false, ..ruling })?;
+                sources.claim(KeyClaim { import: Some(import), overrules: false, ..ruling });
                 context.state.put(&sources);
                 break;
             }
@@ -319,9 +314,6 @@ pub(super) fn undo(
     import: RequestId,
     machine: &MachineId,
 ) -> Result<bool, ApplyError> {
-    if legacy::NO_SOURCE_IDS.holds(context.state)? {
-        return Ok(true);
-    }
     for (source, mut imports) in stated_ids_of(context.state, machine)? {
         if !imports.contains(&import) {
             continue;

@@ -10,7 +10,6 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
 use super::{erase, freed_names, guesses, life, machine, sources};
-use crate::access::approvals::need::requires_approval;
 use crate::access::records::guesses::Guess;
 use crate::access::records::life::RetiredBy;
 use crate::access::records::undos::after_lost_undos;
@@ -18,17 +17,16 @@ use crate::apply::access::{AccessEdit, access_of, edit_id};
 use crate::apply::control::import_limit::{self, ChangePermit};
 use crate::apply::control::names;
 use crate::apply::control::users::UsersBefore;
+use crate::apply::keys::batch;
 use crate::apply::keys::refile::{self, Verdict};
-use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::command::filing::KeyPlace;
 use crate::keys::rotation::recent_keys_of;
-use crate::keys::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
+use crate::keys::sources::{ImportLog, KeySources, Withdrawal};
 use crate::keys::{KeyOrigin, KeyRecord};
-use crate::legacy;
-use crate::policy::{Operation, allows};
+use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::salvage::Subject;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
@@ -39,17 +37,15 @@ pub(crate) fn apply(
     keys: &[KeyId],
     machines: &[MachineId],
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::UndoImport, "may not undo imports")?;
+    context.check_role(Operation::UndoImport, "undo imports")?;
     let Some(log) = context.state.row::<ImportLog>(&import.row_key())? else {
         return Err(Refusal::NotFound(format!(
-            "no import {import} is known: `strongroom import list` has them"
+            "there is no import with the ID {import}. `strongroom import list` shows the IDs"
         ))
         .into());
     };
     import_limit::guard_undo(context, &log)?;
-    if !allows(context.by().role, Operation::Correct) && legacy::SIX_SECOND_PERSONS.holds(context.state)? {
-        keys.iter().try_for_each(|id| check_still_requires_approval(context, import, *id))?;
-    }
+
     let began_at = log.began_at;
     context.import = Some(import);
     if log.undone_at.is_none() {
@@ -62,43 +58,8 @@ pub(crate) fn apply(
         Ok(guesses::undo(context, import, machine, are_rows_undone)?)
     })?;
     // Only the first batch is audited. Without this marker, a salvage would not notice that a restore lost later ones.
-    if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
-        Subject::Undo(import).decide(context.state, context.at);
-    }
+    Subject::Undo(import).decide(context.state, context.at);
     Ok(Reply::Corrected)
-}
-
-/// Refuses an importer's undo that would let a key be revealed without approval. At level 12, that requirement does not
-/// follow a key to another computer. An undo needs no secret, so an importer could otherwise remove it from any key, by
-/// moving the key back or by withdrawing it in favour of a copy on another computer.
-fn check_still_requires_approval(
-    context: &ApplyContext<'_>,
-    import: RequestId,
-    id: KeyId,
-) -> Result<(), ApplyError> {
-    let (Some(key), mut sources) = (lookup::key(context.state, id)?, KeySources::read(context.state, id)?)
-    else {
-        return Ok(());
-    };
-    sources.claims.retain(|claim| claim.import != Some(import));
-    let machines = match sources.ruling() {
-        Some(ruling) => vec![ruling.machine.clone()],
-        None => copies::newest(context, &SecretRecord::read(context.state, key.fingerprint)?)?
-            .into_iter()
-            .map(|copy| copy.machine)
-            .collect(),
-    };
-    if machines.iter().any(|machine| *machine != key.machine)
-        && access_of(context, &key.machine)?.rests_on_imports(&key)
-        && requires_approval(context.state, &key, context.at)?
-    {
-        let why = format!(
-            "key {id} would leave {}, whose keys need an approval: an officer can undo this import",
-            key.machine
-        );
-        return Err(Refusal::Denied(why).into());
-    }
-    Ok(())
 }
 
 /// Removes the claim of `import` on a key. The remaining claims decide where the key goes; without any, it is
@@ -156,7 +117,7 @@ fn undo_key(
                 KeyPlace { key_id: id, machine, volume: ruling.volume.clone() },
             )?;
             reset_date(context, &moved, &sources)?;
-        } else if is_only_imported && !legacy::UNDONE_DATES_STAY.holds(context.state)? {
+        } else if is_only_imported {
             reset_date(context, &key, &sources)?;
         }
         permit.map(|permit| permit.use_up(context)).transpose()?;
@@ -323,16 +284,14 @@ fn undo_machine(
             access.usage.unit_import = None;
         })?;
     }
-    if !sources::undo(context, import, id)?
-        || !(record.is_named_by(import) || (!record.is_level_12 && record.has_user_of(import)))
-    {
+    if !sources::undo(context, import, id)? || !(record.is_named_by(import) || record.has_user_of(import)) {
         return Ok(false);
     }
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
     let users = |edit: &AccessEdit| edit.access.users().into_iter().map(|(user, _)| user).collect::<Vec<_>>();
     life::undo_source(context, &mut edit, import)?;
     let before = users(&edit);
-    edit.users_before = UsersBefore::of(context, &edit.access)?;
+    edit.users_before = Some(UsersBefore::of(context, &edit.access)?);
     edit.access.recall_repetitions(context.state, import)?;
     edit.access.undo_import(import, context.at);
     if !edit.audit_or_revert_user_changes(context)? {

@@ -36,7 +36,7 @@ pub(in crate::apply) fn apply(
     changes: &[LostChange],
     is_handed_over: bool,
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::Salvage, "may not bring back lost changes")?;
+    context.check_role(Operation::Salvage, "bring back lost changes")?;
     check_count("changes", changes.len(), CHANGES_PER_ENTRY_MAX)?;
     let mut outcomes = Vec::with_capacity(changes.len());
     for lost in changes {
@@ -56,7 +56,11 @@ pub(in crate::apply) fn apply(
 }
 
 pub(super) fn beyond_quota() -> Refusal {
-    Refusal::Denied("an old node may not hand this over: stop it, and run `strongroom salvage`".to_owned())
+    Refusal::Denied(
+        "a node from before the restore cannot send this change by itself. Stop that node, and run \
+         `strongroom salvage` on its data directory"
+            .to_owned(),
+    )
 }
 
 fn apply_one(
@@ -87,7 +91,9 @@ fn apply_one(
     let is_policy = matches!(change, Change::PolicySet { .. } | Change::CompliancePolicySet { .. });
     let max = CHANGE_MAX_BYTES + if is_policy { POLICY_MAX_BYTES } else { 0 };
     if lost.to_bytes().len() > max || !is_plain(&change.to_string()) {
-        return Err(Invalid::new("change", format!("at most {max} bytes, with plain names")).into());
+        let problem = "This change from the old data is too large or has unprintable names, so it was not recovered. Make \
+                       the change again by hand.";
+        return Err(Invalid::new("change", problem).into());
     }
     if is_handed_over && is_forbidden_for_old_node(context, lost)? {
         return Err(beyond_quota().into());

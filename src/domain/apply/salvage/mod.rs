@@ -20,7 +20,6 @@ mod accounts;
 mod assignments;
 pub(super) mod changes;
 mod devices;
-mod earlier;
 mod machines;
 mod misfiled;
 mod past;
@@ -41,7 +40,6 @@ use super::{ApplyContext, ApplyError, check_count};
 use crate::access::MachineAccess;
 use crate::access::matching::sources::renames_of;
 use crate::access::names::domain_by;
-use crate::access::records::assignments::Assignment;
 use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
 use crate::apply::machines::imports::claim_salvaged;
 use crate::audit::{AuditEvent, AuditRecord};
@@ -50,11 +48,11 @@ use crate::command::{Reply, SalvageOutcome, SalvagedKey};
 use crate::keys::sources::SecretRecord;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey};
 use crate::latest::AddedAction;
-use crate::legacy;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Cost, Decision, HandedOver, LastEnding, LastErasure, Subject, is_ending};
+use crate::state::features::ReviewRecord;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, StateError, StateExt as _};
@@ -143,12 +141,7 @@ pub fn salvaged(rows: &dyn Rows, key: KeyRecord) -> Result<SalvagedKey, StateErr
         // Salvaged users get all keys of the computer, so users who had only the keys of their own device are left out,
         // and must sign in again.
         let mut access = MachineAccess::read(rows, &machine, lookup::heads(rows)?.last_stamp)?;
-        let is_level_12 = legacy::RIGHTS_BY_NAME.holds(rows)?;
-        let is_trusted = |assignment: &Assignment| {
-            assignment.source.device().is_none_or(|id| is_level_12 && access.is_trusted(Some(id)))
-        };
-        access.assignments =
-            access.assignments.iter().filter(|assignment| is_trusted(assignment)).cloned().collect();
+        access.assignments.retain(|assignment| assignment.source.device().is_none());
         seen = access.users();
         seen.drain(..seen.len().saturating_sub(USERS_PER_MACHINE_MAX));
     }
@@ -156,12 +149,15 @@ pub fn salvaged(rows: &dyn Rows, key: KeyRecord) -> Result<SalvagedKey, StateErr
 }
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, keys: &[SalvagedKey]) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::Salvage, "may not bring back lost keys")?;
+    context.check_role(Operation::Salvage, "bring back lost keys")?;
     check_count("keys", keys.len(), SALVAGED_PER_ENTRY_MAX)?;
     let size = |key: &KeyRecord| sealed::sealed_bytes(&key.sealed, &key.sealed_package);
     let bytes: usize = keys.iter().map(|salvaged| size(&salvaged.key)).sum();
     if bytes > SALVAGED_PER_ENTRY_MAX_BYTES {
-        let expected = format!("at most {SALVAGED_PER_ENTRY_MAX_BYTES} sealed bytes at once, not {bytes}");
+        let expected = format!(
+            "The keys are too large for one request ({bytes} bytes when encrypted; the limit is \
+             {SALVAGED_PER_ENTRY_MAX_BYTES}). Send fewer keys at once."
+        );
         return Err(Invalid::new("keys", expected).into());
     }
     // Under an older data key, a removed node could open them, and no reseal pass would look at them again.
@@ -226,7 +222,7 @@ impl Decided {
 /// changes.
 pub(crate) fn note_decisions(context: &mut ApplyContext<'_>) -> Result<(), StateError> {
     let Decided { subjects, has_ending, has_erasure } = std::mem::take(&mut context.decided);
-    if (subjects.is_empty() && !has_ending) || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+    if subjects.is_empty() && !has_ending {
         return Ok(());
     }
     if !matches!(context.command.action, Grown::Added(AddedAction::SalvageChanges { .. })) {
@@ -242,7 +238,7 @@ pub(crate) fn note_decisions(context: &mut ApplyContext<'_>) -> Result<(), State
 }
 
 fn salvage_key(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result<SalvageOutcome, ApplyError> {
-    let SalvagedKey { key, seen, instead_of, .. } = salvaged;
+    let SalvagedKey { key, seen, .. } = salvaged;
     match presence(context.state, key.id, &key.fingerprint, sealed::package_bytes(&key.sealed_package))? {
         Presence::Stored => return Ok(SalvageOutcome::KnownBefore),
         Presence::Differs => return Ok(SalvageOutcome::Differs),
@@ -253,19 +249,43 @@ fn salvage_key(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result
         escrow::check_size("package", package)?;
     }
     if seen.len() > USERS_PER_MACHINE_MAX {
-        return Err(Invalid::new("seen", format!("at most {USERS_PER_MACHINE_MAX} users")).into());
+        return Err(Invalid::new(
+            "seen",
+            format!("The list is too long. Shorten it to at most {USERS_PER_MACHINE_MAX} users."),
+        )
+        .into());
     }
     let mut keys: Vec<MachineKey> =
         context.state.rows(&MachineKey::prefix(&key.machine), None, KEYS_PER_MACHINE_MAX)?;
     if !capacity::archive_if_due(context, &mut keys)? {
         return Err(escrow::machine_is_full(&key.machine).into());
     }
-    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        earlier::store(context, salvaged)?;
-    } else {
-        store(context, salvaged)?;
-        claim_salvaged(context, key)?;
+    store_and_audit(context, salvaged)?;
+    Ok(SalvageOutcome::Kept)
+}
+
+/// Salvages a missing key without the checks of [`apply`]. If its computer is full, the key goes into the archive.
+pub(super) fn keep_in_any_case(
+    context: &mut ApplyContext<'_>,
+    salvaged: &SalvagedKey,
+) -> Result<(), StateError> {
+    let KeyRecord { id, machine, .. } = &salvaged.key;
+    let mut keys = capacity::unarchived(context, machine)?;
+    let has_free_slot = capacity::archive_if_due(context, &mut keys)?;
+    store_and_audit(context, salvaged)?;
+    if !has_free_slot {
+        capacity::archive(context, machine, *id)?;
+        context.state.delete::<MachineKey>(&MachineKey::row_key(machine, *id));
     }
+    // The key may have made a second record of a known computer, which the leader's review then joins with the first.
+    context.state.delete::<ReviewRecord>(ONLY_ROW);
+    Ok(())
+}
+
+fn store_and_audit(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result<(), StateError> {
+    let SalvagedKey { key, instead_of, .. } = salvaged;
+    store(context, salvaged)?;
+    claim_salvaged(context, key)?;
     context.audit(AuditEvent::KeySalvaged {
         key_id: key.id,
         machine: key.machine.clone(),
@@ -273,7 +293,7 @@ fn salvage_key(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result
         position: key.position,
         instead_of: *instead_of,
     });
-    Ok(SalvageOutcome::Kept)
+    Ok(())
 }
 
 /// Stores a salvaged key with its computer and users. The key is withheld, because it may belong to another disk.
@@ -290,14 +310,13 @@ fn store(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result<(), S
     if is_new {
         note_domain(context, key)?;
     }
-    if !is_new && !edit.access.is_level_12 {
+    if !is_new {
         // The key's time does not show whether a lost rename moved it to this ID.
         edit.access.usage.renames.joined_at = Some(now);
     }
     edit.access.withhold(&[key.id]);
     // On an existing computer, the salvaged users would get its other keys too.
-    let takes_users = is_new || edit.access.is_level_12;
-    for (user, at) in users_until(salvaged, now).filter(|_| takes_users) {
+    for (user, at) in users_until(salvaged, now).filter(|_| is_new) {
         let users = &[user];
         edit.access.note_users(
             ReportedSignIn { device: None, users, at, call: Call::LateReport, is_of_agent: false },
@@ -312,7 +331,7 @@ fn store(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result<(), S
     if let Some(id) = *instead_of {
         copies::replace(context, &KeyRecord { id, ..key.clone() }, None)?;
         // The recovery screen still shows the original ID, so a search for that ID must find this key.
-        if key.id == id.beside(&key.fingerprint) && !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+        if key.id == id.beside(&key.fingerprint) {
             refile::list_rival(context, id, key.id)?;
         }
     }

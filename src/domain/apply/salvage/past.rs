@@ -166,6 +166,6 @@ fn store_machine(context: &mut ApplyContext<'_>, past: &MachinePast) -> Result<b
         }
     }
     let id = machine::resolve_and_note(context, &past.machine, "")?;
-    machine::note_machine(context, None, &id, Vec::new())?;
+    machine::note_machine(context, None, &id)?;
     machine::note_domain(context, &id, &past.domain).map(|()| true)
 }

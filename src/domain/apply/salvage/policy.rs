@@ -37,7 +37,8 @@ pub(super) fn restrict(context: &mut ApplyContext<'_>, lost: &str, at: Timestamp
     // An officer could forge a lost policy, and even restrictions can weaken two-person control: any daily limit
     // replaces the control's default, and with fewer domains, patterns match fewer people.
     if approvals::is_on(context.state)? && context.by().role != Role::Node {
-        let why = "with two-person control on, only root on a node brings a policy back: give --as-node";
+        let why = "with two-person control on, only root on a node can recover a lost policy. Run the command \
+             there with --as-node";
         return Err(Refusal::Denied(why.to_owned()).into());
     }
     policy::replace(context, &restricted, version + 1, set_at)

@@ -20,7 +20,7 @@ use crate::access::records::denial::Denial;
 use crate::access::{self};
 use crate::audit::lookup;
 use crate::policy::document::{Policy, WithoutQuorum};
-use crate::state::{Rows, StateError, features};
+use crate::state::{Rows, StateError};
 use crate::{cluster, policy};
 
 /// Most requests for approval that one person can have in a journal. This leaves space for others.
@@ -93,7 +93,7 @@ pub fn judge_reveal(
     denial: &mut Option<Denial>,
 ) -> Result<Decision, StateError> {
     if is_marked(situation.request, asked.key_id) {
-        let why = format!("request id {} is reserved: draw a new one", situation.request);
+        let why = format!("the request ID {} is reserved. Use a new random ID", situation.request);
         return Ok(Err(DegradedOutcome::Refused(Refusal::Conflict(why))));
     }
     // A client takes a denial without a quorum to the next node, which may have the key.
@@ -118,7 +118,7 @@ pub fn judge_reveal(
     let Some(grounds) = Grounds::read(rows, pending, situation, asked.at)? else {
         return Ok(Err(DegradedOutcome::Closed));
     };
-    if let Err(invalid) = grounds.policy.reasons.admit_at(features::feature_level(rows)?, asked.reason) {
+    if let Err(invalid) = grounds.policy.reasons.admit(asked.reason) {
         return Ok(Err(DegradedOutcome::Refused(invalid.into())));
     }
     if let Err(limit) = grounds.check_denials(rows, asked.by)? {
@@ -132,7 +132,6 @@ pub fn judge_reveal(
         person: grounds.tally(rows, Some(asked.by.person()))?,
         cluster: grounds.tally(rows, None)?,
         always_approve: grounds.policy.without_quorum == WithoutQuorum::Approve,
-        level: features::feature_level(rows)?,
     };
     let reveal = |machine, denied, approval| {
         Ok(Ok(JournalEvent::Reveal(DegradedReveal {
@@ -235,7 +234,10 @@ pub fn judge_decision(
         Some(asked) => match grounds.policy.may_approve(by, &asked.asked_by.person()).and(counts) {
             Err(refusal) => Some(refusal),
             Ok(()) if decide.granted && grounds.policy.grants(asked) => {
-                let why = format!("reveal {} is approved already", decide.approval);
+                let why = format!(
+                    "request {} is already approved. The person who asked can now fetch the key",
+                    decide.approval
+                );
                 return Ok(Err(DegradedOutcome::Refused(Refusal::Conflict(why))));
             }
             Ok(()) => None,
@@ -300,7 +302,10 @@ fn repeated(before: &JournalEntry, is_same: bool) -> DegradedOutcome {
         return DegradedOutcome::Journalled(Box::new(before.clone()));
     }
     let request = before.what.request();
-    let why = format!("request id {request} was used for another request: draw a new one for each");
+    let why = format!(
+        "the request ID {request} was already used for a different request. Use a new ID (or idempotency \
+         key) for each new request"
+    );
     DegradedOutcome::Refused(Refusal::Conflict(why))
 }
 
@@ -421,7 +426,8 @@ impl<'a> Grounds<'a> {
         let is_theirs = |entry: &&JournalEntry| matches!(&entry.what, JournalEvent::ApprovalAsked(ask) if ask.by.person() == person);
         if pending.own.iter().filter(is_theirs).count() >= ASKED_BY_ONE_MAX {
             return Err(DegradedOutcome::Refused(Refusal::Conflict(format!(
-                "you have asked for {ASKED_BY_ONE_MAX} approvals since there is no quorum, as many as one person can"
+                "you have requested {ASKED_BY_ONE_MAX} approvals since the cluster lost its quorum, which \
+                 is the limit for one person. Ask a colleague to make this request"
             ))));
         }
         Ok(JournalEvent::ApprovalAsked(DegradedAsk {

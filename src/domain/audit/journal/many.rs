@@ -88,7 +88,10 @@ impl HeldLists {
             list.extend(asked.machines.iter().cloned());
         }
         if !(1..=JOURNALLED_MAX).contains(&list.len()) {
-            let expected = format!("1 to {JOURNALLED_MAX} while there is no quorum");
+            let expected = format!(
+                "While the cluster has no quorum, a request can list only 1 to {JOURNALLED_MAX} computers. \
+                 Split the list."
+            );
             return Ok(Err(DegradedOutcome::Refused(Invalid::new("machines", expected).into())));
         }
         let name = name_of(&list);

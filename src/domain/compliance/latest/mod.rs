@@ -17,7 +17,6 @@ use super::lookup;
 use crate::compliance;
 use crate::policy::patterns::PatternTargets;
 use crate::policy::{self, document};
-use crate::state::features::FeatureLevel;
 use crate::state::growth::{AddedSettings, Document, WithSettings};
 use crate::state::{Rows, StateError};
 
@@ -38,10 +37,10 @@ pub struct ComplianceSettings {
 }
 
 impl AddedSettings for ComplianceSettings {
-    const SETTINGS: &[(&str, FeatureLevel)] = &[
-        ("may_change", FeatureLevel::VERSION_0_3),
+    const SETTINGS: &[&str] = &[
+        "may_change",
         #[cfg(test)]
-        ("example_days", FeatureLevel::VERSION_0_3),
+        "example_days",
     ];
 }
 
@@ -123,27 +122,26 @@ impl CompliancePolicy {
         if let Some(GroupSettings { group, .. }) = self.groups.iter().find(is_released).filter(|_| !ends_all)
         {
             let expected = format!(
-                "a value of may_change for the group {group}, whose agents the policy in force limits; give that \
-                 group a value, or write \"may_change\": null for all machines"
+                "The new policy would silently remove the limit on what agents may change in the group \
+                 {group}. To proceed, give that group a value, or write \"may_change\": null for all \
+                 machines."
             );
             return Err(Invalid::new("policy.groups", expected));
         }
-        let ends_in_groups = self.level_of_parts().is_some() && next.level_of_parts().is_none();
+        let has_group_setting =
+            |policy: &Self| policy.groups.iter().any(|group| group.may_change().is_some());
+        let ends_in_groups = has_group_setting(self) && !has_group_setting(&next);
         if names_all || !(self.added.may_change.is_some() || ends_in_groups) {
             return Ok(());
         }
-        let expected = "a value, because the policy in force has this setting; to remove it, write \"may_change\": null, \
-                        with a program of 0.3.0 or later";
+        let expected = "The current policy has this setting, and the new one omits it. Add it again. To remove it on \
+             purpose, write \"may_change\": null, with a program of 0.3.0 or later.";
         Err(Invalid::new("policy.may_change", expected))
     }
 }
 
 impl Document for compliance::CompliancePolicy {
     const MAX_BYTES: usize = compliance::policy::POLICY_MAX_BYTES;
-
-    fn level_of_parts(&self) -> Option<FeatureLevel> {
-        self.groups.iter().any(|group| group.may_change().is_some()).then_some(FeatureLevel::VERSION_0_3)
-    }
 
     fn check(&self) -> Result<(), Invalid> {
         self.check()

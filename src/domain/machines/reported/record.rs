@@ -85,15 +85,20 @@ pub struct ReportMerger<'a> {
     pub name_before: String,
     /// The history, if it was read.
     pub history: Option<ComplianceHistory<'a>>,
-    /// The users who were seen on the machine, and when.
-    pub seen: Vec<(UserName, Timestamp)>,
 }
 
 impl<'a> ReportMerger<'a> {
     /// Begins with the stored rows of `machine`, whose last report is `last`.
     pub fn new(rows: &'a dyn Rows, machine: &'a MachineId, last: Option<LastReport>) -> Self {
-        let (name_before, seen) = (String::new(), Vec::new());
-        Self { rows, machine, last, record: None, is_replaced: false, name_before, history: None, seen }
+        Self {
+            rows,
+            machine,
+            last,
+            record: None,
+            is_replaced: false,
+            name_before: String::new(),
+            history: None,
+        }
     }
 
     /// Merges a report from a command stamped `stamp`.
@@ -118,7 +123,6 @@ impl<'a> ReportMerger<'a> {
             history.add(ReportTime::new(at, stamp), &state)?;
             let run = history.newest().unwrap_or(Moment { at, rank: state.rank() });
             self.last = Some(LastReport::first(&report, digest, at, run));
-            add_users(&mut self.seen, &report.users, at);
             let clock_ahead = report.at > at;
             (self.record, self.is_replaced) = (Some(ComplianceRecord { report, at, since: at }), true);
             return Ok(Merged::Newest { state_changed: true, clock_ahead });
@@ -131,8 +135,6 @@ impl<'a> ReportMerger<'a> {
                 unread.insert(record)
             }
         };
-        // The users in the stored report were there until its last confirmation.
-        add_users(&mut self.seen, &record.report.users, last.at);
         // The waiting confirmations come first: the new report may end their run.
         if !last.again.is_empty() {
             history.add_repeats(last.run, std::mem::take(&mut last.again))?;
@@ -141,7 +143,6 @@ impl<'a> ReportMerger<'a> {
         let Some(at) = last.effective_time(report.at, stamp) else { return Ok(Merged::Superseded) };
         history.add(ReportTime::new(at, stamp), &state)?;
         last.note_ahead(report.at, at);
-        add_users(&mut self.seen, &report.users, at);
         let (new, old) =
             ((at, state.rank(), digest, report.at), (last.at, last.run.rank, last.digest, last.device));
         let merged = match new.cmp(&old) {
@@ -166,10 +167,6 @@ impl<'a> ReportMerger<'a> {
 /// The users of a report of the time `at`. Each was seen a millisecond before the next, so that their order is kept.
 pub(crate) fn in_order(users: &[UserName], at: Timestamp) -> impl Iterator<Item = (&UserName, Timestamp)> {
     users.iter().zip((0..users.len() as u64).rev().map(move |before| Timestamp(at.0.saturating_sub(before))))
-}
-
-fn add_users(seen: &mut Vec<(UserName, Timestamp)>, users: &[UserName], at: Timestamp) {
-    seen.extend(in_order(users, at).map(|(user, at)| (user.clone(), at)));
 }
 
 row!(ComplianceRecord, Compliance, |record| record.report.machine.row_key(), of report.machine);

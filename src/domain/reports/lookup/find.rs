@@ -402,12 +402,11 @@ impl KeySearch<'_> {
 mod tests {
     use super::*;
     use crate::command::{Action, Escrow, Reply};
-    use crate::state::features::FeatureLevel;
     use crate::testing::{TestReplica, escrow, machine};
 
     #[test]
     fn doubtful_keys_come_last_and_push_no_real_key_out() {
-        let mut replica = TestReplica::new(FeatureLevel::VERSION_0_3);
+        let mut replica = TestReplica::new();
         // By its volume and by its age, the real key would come last.
         for (number, volume) in [(1, "root"), (2, VolumeId::DOUBTFUL), (3, VolumeId::DOUBTFUL)] {
             let key = Escrow { volume: volume.parse().unwrap(), ..escrow(number) };

@@ -7,7 +7,6 @@ use super::Query;
 use crate::access::computer::facts::ComputerFacts;
 use crate::access::people::UserNames;
 use crate::keys::rotation::MachineKeyState;
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::state::{Rows, StateError};
 
@@ -31,8 +30,8 @@ impl UserFilter {
         let (asked, own) = (names(&query.user).transpose()?, names(&query.seen_by).transpose()?);
         let names_another =
             own.as_ref().zip(query.user.as_ref()).is_some_and(|(own, user)| !own.contains(user));
-        let has_assignments = (asked.is_some() || own.is_some()) && !legacy::NO_ASSIGNMENTS.holds(rows)?;
-        Ok(Self { asked, own, names_another, at: has_assignments.then_some(at), access: None })
+        let names_user = asked.is_some() || own.is_some();
+        Ok(Self { asked, own, names_another, at: names_user.then_some(at), access: None })
     }
 
     pub fn asked_names(&self) -> Vec<UserName> {

@@ -34,7 +34,6 @@ use crate::access::matching::split_records::SplitRecord;
 use crate::access::names::{find_by_name, is_same_domain};
 use crate::access::people::{Person, UserNames};
 use crate::keys::prefix::KeyIdPrefix;
-use crate::legacy;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -382,9 +381,6 @@ impl<'a> Search<'a> {
     }
 
     fn is_used_by(&self, machine: &MachineRecord, names: &UserNames) -> Result<bool, StateError> {
-        if legacy::NO_ASSIGNMENTS.holds(self.rows)? {
-            return Ok(machine.users.iter().any(|user| names.contains(user)));
-        }
         Ok(Computer::read(self.rows, machine, self.at)?.has_user(names))
     }
 

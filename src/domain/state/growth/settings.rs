@@ -12,7 +12,6 @@ use strongroom_values::ids::Invalid;
 use strongroom_values::json;
 
 use crate::state::StateError;
-use crate::state::features::FeatureLevel;
 
 /// The field of errors about a whole policy.
 const FIELD: &str = "policy";
@@ -24,15 +23,13 @@ pub trait Document: Serialize + DeserializeOwned {
     /// Checks the bounds.
     fn check(&self) -> Result<(), Invalid>;
 
-    /// The feature level of the settings that its parts have gained as private fields, if it has set any.
-    fn level_of_parts(&self) -> Option<FeatureLevel> {
-        None
-    }
-
     /// Reads and checks a policy without added settings.
     fn read(text: &str) -> Result<Self, Invalid> {
         if text.len() > Self::MAX_BYTES {
-            return Err(Invalid::new(FIELD, format!("at most {} bytes", Self::MAX_BYTES)));
+            return Err(Invalid::new(
+                FIELD,
+                format!("The value is too long. Shorten it to at most {} bytes.", Self::MAX_BYTES),
+            ));
         }
         let policy: Self = json::read(FIELD, FIELD, text)?;
         policy.check().map(|()| policy)
@@ -41,8 +38,8 @@ pub trait Document: Serialize + DeserializeOwned {
 
 /// The settings that later releases have added to a policy. It ignores all others, and writes only those that are set.
 pub trait AddedSettings: Serialize + DeserializeOwned + Default {
-    /// The name of each setting, and the feature level that brought it.
-    const SETTINGS: &[(&str, FeatureLevel)];
+    /// The name of each setting.
+    const SETTINGS: &[&str];
     /// Checks the bounds.
     fn check(&self) -> Result<(), Invalid> {
         Ok(())
@@ -66,7 +63,7 @@ impl<P: Document, A: AddedSettings> WithSettings<P, A> {
     /// # Errors
     /// [`Invalid`] with the path of the setting at fault.
     pub fn from_json(text: &str) -> Result<Self, Invalid> {
-        if text.len() > P::MAX_BYTES || Self::level_of_added(text).is_none() {
+        if text.len() > P::MAX_BYTES || !Self::has_added(text) {
             return Ok(Self { released: P::read(text)?, added: A::default() });
         }
         let Without::<P, A>(released, _) = json::read(FIELD, FIELD, text)?;
@@ -83,7 +80,7 @@ impl<P: Document, A: AddedSettings> WithSettings<P, A> {
     pub fn stored(text: &str) -> Result<Self, StateError> {
         let read = || -> serde_json::Result<Self> {
             // Every reveal reads the policy, so a text without added settings is parsed only once.
-            if !A::SETTINGS.iter().any(|(name, _)| text.contains(name)) {
+            if !A::SETTINGS.iter().any(|name| text.contains(name)) {
                 return Ok(Self { released: serde_json::from_str(text)?, added: A::default() });
             }
             let Without::<P, A>(released, _) = serde_json::from_str(text)?;
@@ -92,20 +89,14 @@ impl<P: Document, A: AddedSettings> WithSettings<P, A> {
         read().map_err(|error| StateError(error.into()))
     }
 
-    /// The feature level that the added settings in `text` need, if it names any.
-    pub fn required_level(text: &str) -> Option<FeatureLevel> {
-        let of_parts = Self::from_json(text).ok().and_then(|policy| policy.released.level_of_parts());
-        Self::level_of_added(text).max(of_parts)
-    }
-
     /// Whether the policy `text` has this setting, even as `null`.
     pub fn names(text: &str, setting: &str) -> bool {
         Self::names_in(text).contains_key(setting)
     }
 
-    fn level_of_added(text: &str) -> Option<FeatureLevel> {
+    fn has_added(text: &str) -> bool {
         let named = Self::names_in(text);
-        A::SETTINGS.iter().filter(|(name, _)| named.contains_key(*name)).map(|(_, level)| *level).max()
+        A::SETTINGS.iter().any(|name| named.contains_key(*name))
     }
 
     fn names_in(text: &str) -> BTreeMap<String, IgnoredAny> {
@@ -158,7 +149,7 @@ impl<'de, P: Deserialize<'de>, A: AddedSettings> Visitor<'de> for ObjectReader<P
 
 struct Skipping<M> {
     object: M,
-    skipped: &'static [(&'static str, FeatureLevel)],
+    skipped: &'static [&'static str],
 }
 
 impl<'de, M: MapAccess<'de>> MapAccess<'de> for Skipping<M> {
@@ -184,7 +175,7 @@ impl<'de, M: MapAccess<'de>> MapAccess<'de> for Skipping<M> {
 /// setting only if it arises here.
 struct NameReader<K> {
     seed: K,
-    skipped: &'static [(&'static str, FeatureLevel)],
+    skipped: &'static [&'static str],
 }
 
 impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for NameReader<K> {
@@ -192,7 +183,7 @@ impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for NameReader<K> {
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         let name = String::deserialize(deserializer)?;
-        if self.skipped.iter().any(|(skipped, _)| *skipped == name) {
+        if self.skipped.contains(&name.as_str()) {
             return Ok(Err(self));
         }
         self.seed.deserialize(name.into_deserializer()).map(Ok)

@@ -4,7 +4,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{Identity, LogPosition, MachineId, RequestId, Role, Timestamp};
-use strongroom_values::refusal::Refusal;
 
 use super::*;
 use crate::access::credentials::scope::Scope;
@@ -15,32 +14,25 @@ use crate::audit::{AuditRecord, follow_stored, line, notify};
 use crate::command::latest::{AddedAction, StoredCommand};
 use crate::command::{Action, Reply, SetPolicy};
 use crate::compliance::{self, latest, lookup};
-use crate::state::features::{FeatureLevel, ReviewRecord};
+use crate::state::encoding::{decode, encode};
+use crate::state::features::ReviewRecord;
 use crate::state::memory::Memory;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateExt as _};
 use crate::testing::{TestReplica, command, day, is_hashed_as_text, machine, reveal};
-use crate::tests::pinned::{decode, encode};
 use crate::{audit, policy};
 
 fn is_refused<T: DeserializeOwned>(bytes: &[u8]) -> bool {
     bincode::serde::decode_from_slice::<T, _>(bytes, bincode::config::standard()).is_err()
 }
 
-#[track_caller]
-fn assert_too_new(reply: &Reply) {
-    let is_too_new =
-        matches!(reply, Reply::Refused(Refusal::Conflict(why)) if why.contains("feature level 13"));
-    assert!(is_too_new, "{reply:?}");
-}
-
 /// Applies the added action as it comes out of the log.
 fn note_example(replica: &mut TestReplica) -> Reply {
     let action = Grown::Added(AddedAction::Example(machine()));
     let sent = crate::command::Command { action, ..command(99, Role::Officer, reveal()) };
-    let bytes = encode(&sent.stored(FeatureLevel::VERSION_0_3));
+    let bytes = encode(&sent.stored());
     assert!(is_refused::<(RequestId, Timestamp, Identity, Source, Action)>(&bytes));
-    let received = decode::<StoredCommand<'_>>(&bytes).into_command();
+    let received = decode::<StoredCommand<'_>>(&bytes).unwrap().into_command();
     assert_eq!(received, sent);
     received.apply(&mut replica.state, LogPosition::default()).unwrap().reply
 }
@@ -63,17 +55,15 @@ fn fields_grow_from_release_to_release_and_no_release_passes_over_one() {
     let released = encode(&(reveal(), 7_u8));
     let first = encode(&(WithFields { value: reveal(), fields: Some(First { one: 1 }) }, 7_u8));
     for (bytes, value) in [(&released, second(None)), (&first, second(Some(Second { one: 1, two: None })))] {
-        assert_eq!((encode(&value), decode(bytes)), (bytes.clone(), value));
+        assert_eq!((encode(&value), decode(bytes).unwrap()), (bytes.clone(), value));
     }
     assert!(is_refused::<Action>(&first));
     assert!(is_refused::<WithFields<Action, First>>(&encode(&second(Some(Second { one: 1, two: Some(2) })))));
 }
 
 #[test]
-fn an_added_action_waits_for_its_level_and_takes_effect_once() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
-    assert_too_new(&note_example(&mut replica));
-    replica.apply(Role::Node, Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3));
+fn an_added_action_takes_effect_once() {
+    let mut replica = TestReplica::new();
     assert_eq!(note_example(&mut replica), Reply::Noted);
     let once = replica.state.clone();
     assert_eq!((note_example(&mut replica), replica.state), (Reply::Noted, once));
@@ -81,7 +71,7 @@ fn an_added_action_waits_for_its_level_and_takes_effect_once() {
 
 #[test]
 fn an_added_event_is_chained_exported_found_and_expired() {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_3);
+    let mut replica = TestReplica::new();
     note_example(&mut replica);
     replica.keep_audit_for(30, 1);
     let (rows, head) = (&replica.state, audit::lookup::heads(&replica.state).unwrap().audit);
@@ -94,7 +84,7 @@ fn an_added_event_is_chained_exported_found_and_expired() {
     };
     let found = Window { after: 0, to: head.sequence }.next_records(rows, &filter, false).unwrap();
     let [record] = &found[..] else { panic!("{found:?}") };
-    assert_eq!(decode::<AuditRecord>(&encode(record)), *record);
+    assert_eq!(decode::<AuditRecord>(&encode(record)).unwrap(), *record);
     let text = record.line();
     assert!(
         text.contains(r#""event":"example-noted""#) && text.contains(r#""details":{"machine":"PC-0001"}"#)
@@ -136,12 +126,11 @@ fn a_new_table_is_listed_in_pages_and_by_scope_and_does_not_disturb_its_host() {
 }
 
 #[test]
-fn an_added_setting_waits_for_its_level_and_is_stored_beside_the_released_ones() {
+fn an_added_setting_is_stored_beside_the_released_ones() {
     let text = r#"{"example_days": 3, "grace_days": 7}"#;
     let set = || Action::SetCompliancePolicy(SetPolicy { policy: text.to_owned(), replaces: 0 });
-    assert_too_new(&TestReplica::new(FeatureLevel::VERSION_0_2).apply(Role::Officer, set()));
 
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_3);
+    let mut replica = TestReplica::new();
     assert_eq!(replica.apply(Role::Officer, set()), Reply::CompliancePolicySet { version: 1 });
     let stored = lookup::compliance_policy_record(&replica.state).unwrap().unwrap().policy;
     assert_eq!(latest::CompliancePolicy::stored(&stored).unwrap().added.example_days, Some(3));

@@ -45,7 +45,7 @@
 //! | `dump TABLE…` | shows the rows of tables |
 //!
 //! Commands that are applied also take `at=SECONDS` since the beginning (by default one more than the last),
-//! `request=HEX` (by default a new one), `address=`, and `times=` for that many requests at one time, of which the
+//! `request=HEX` (by default a new one), `address=`, `device=` for the device with that key pair, and `times=` for that many requests at one time, of which the
 //! last answer is shown. `by=role/name` is who asks, `by=cluster:role/name` one of
 //! another cluster. `HEX` is repeated until an id is full.
 
@@ -63,7 +63,9 @@ use std::str::FromStr;
 use goldenscript::ArgumentConsumer;
 use serde_json::Value;
 use strongroom_trail::ChainHead;
-use strongroom_values::ids::{ClusterId, Identity, JournalPlace, KeyId, LogPosition, RequestId, Timestamp};
+use strongroom_values::ids::{
+    ClusterId, DeviceId, Identity, JournalPlace, KeyId, LogPosition, RequestId, Timestamp,
+};
 use strongroom_values::refusal::Refusal;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use uuid::Uuid;
@@ -82,7 +84,7 @@ use crate::keys::rotation;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
-use crate::testing::apply;
+use crate::testing::apply_to_end;
 
 mod alone;
 
@@ -225,7 +227,10 @@ impl goldenscript::Runner for Script {
             })?,
             "standing" => self.standing(&mut args)?,
             "policy" => self.apply(&mut args, "officer/olga", set_policy)?,
-            "reconcile" => self.apply(&mut args, "node/2", |args| reconcile(args, drawn))?,
+            "reconcile" => {
+                let policy_version = lookup::policy_version(&self.state)?;
+                self.apply(&mut args, "node/2", |args| reconcile(args, drawn, policy_version))?
+            }
             "recover-cluster" => self.apply(&mut args, "node/1", recover_cluster)?,
             "remove" => self.apply(&mut args, "operator/ops1", remove)?,
             "rotate" => self.apply(&mut args, "operator/ops1", rotate)?,
@@ -259,12 +264,16 @@ impl Script {
         self.requests += 1;
         self.seconds = optional(args, "at")?.unwrap_or(self.seconds + 1);
         let times: u64 = optional(args, "times")?.unwrap_or(1);
+        let mut source =
+            Source { node: 1, address: args.take_key("address").unwrap_or("192.0.2.7").to_owned() };
+        if let Some(pair) = optional(args, "device")? {
+            source = source.with_device(DeviceId::of(&[pair; 32]));
+        }
         let mut command = Command {
             request: RequestId(id(args, "request")?.unwrap_or(Uuid::from_u128(self.requests))),
             at: at(self.seconds),
             by: identity(args.take_key("by").unwrap_or(by))?,
-            source: Source { node: 1, address: args.take_key("address").unwrap_or("192.0.2.7").to_owned() }
-                .into(),
+            source: source.into(),
             action: action(args)?.into(),
         };
         let mut reply = self.commit(&command)?;
@@ -277,7 +286,7 @@ impl Script {
     }
 
     fn commit(&mut self, command: &Command) -> Outcome<Reply> {
-        Ok(apply(&mut self.state, LogPosition { term: 1, index: self.index }, command)?)
+        Ok(apply_to_end(&mut self.state, LogPosition { term: 1, index: self.index }, command))
     }
 
     fn batch(&mut self, args: &mut ArgumentConsumer<'_>) -> Outcome {
@@ -468,7 +477,7 @@ fn set_policy(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
     }))
 }
 
-fn reconcile(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
+fn reconcile(args: &mut ArgumentConsumer<'_>, drawn: u128, policy_version: u64) -> Outcome<Action> {
     let seconds: u64 = optional(args, "shown")?.unwrap_or(1);
     Ok(Action::Reconcile(JournalEntry {
         place: JournalPlace {
@@ -490,7 +499,7 @@ fn reconcile(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
             knowledge: Knowledge {
                 position: LogPosition { term: 1, index: 2 },
                 quorum_age_ms: Some(5_000),
-                policy_version: 0,
+                policy_version,
             },
         }),
     }))

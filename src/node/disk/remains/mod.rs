@@ -22,24 +22,26 @@ use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::LostChange;
+use strongroom_domain::state::Rows;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::Payload;
 use strongroom_store::log::scan::{ScannedEntry, ScannedLog};
-use strongroom_store::remains::States;
+use strongroom_store::remains::{States, WholeState};
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_store::transaction::Transaction;
 use strongroom_store::view::View;
+use strongroom_upgrade::{Replay, converted, readable};
 use strongroom_values::ids::LogPosition;
 
 pub use self::fragments::Fragments;
 use super::cut_off::CutOff;
-use super::entries::{collect, collect_damaged, decoded, include};
+use super::entries::{collect, collect_damaged, decoded};
 use super::journal::Journal;
 
 /// Everything that is readable on a disk.
 pub struct Remains {
-    /// The newest whole state, with the entries behind it up to the first gap.
+    /// The newest whole state in today's format, with the entries behind it up to the first gap.
     pub state: Transaction,
     /// The same with the entries behind gaps, if there are any. It has their revocations, but may lack rows that others
     /// refer to.
@@ -64,6 +66,8 @@ pub struct Remains {
     pub may_hide_keys: bool,
     log: ScannedLog,
     states: States,
+    /// The other states of `states`, in today's format.
+    others: Vec<Box<dyn Rows + Send>>,
     /// `None` for a running node, and for backups.
     directory: Option<DataDir>,
 }
@@ -104,10 +108,21 @@ impl Remains {
         Ok(Self::new(ScannedLog::default(), states, unread))
     }
 
-    fn new(log: ScannedLog, states: States, unread: Vec<String>) -> Self {
-        let applied = &states.newest.applied;
+    fn new(log: ScannedLog, states: States, mut unread: Vec<String>) -> Self {
+        let (applied, newest) = (&states.newest.applied, &states.newest.view);
+        // The keys of a state are readable even without the conversion.
+        let mut unconverted = |view: &View, error: StoreError| {
+            unread.push(format!("the data of an earlier release cannot be converted: {error}"));
+            Transaction::over(view.clone())
+        };
+        let state = converted(newest).unwrap_or_else(|error| unconverted(newest, error));
+        let others = states.others.iter().map(|WholeState { view, .. }| {
+            readable(view).unwrap_or_else(|error| Box::new(unconverted(view, error)))
+        });
+        let others = others.collect();
         Self {
-            state: Transaction::over(states.newest.view.clone()),
+            state,
+            others,
             beyond_gaps: None,
             position: applied.position,
             membership: applied.membership.clone().map(|(_, bytes)| bytes),
@@ -152,8 +167,8 @@ impl Remains {
     }
 
     /// Whole states beside the newest one. They may have keys that the cluster lost.
-    pub fn other_states(&self) -> impl Iterator<Item = &View> {
-        self.states.others.iter().map(|state| &state.view)
+    pub fn other_states(&self) -> impl Iterator<Item = &dyn Rows> {
+        self.others.iter().map(|rows| &**rows as &dyn Rows)
     }
 
     /// The directory, open for reading.
@@ -190,11 +205,12 @@ impl Remains {
             self.lacks_entries = self.log.is_damaged();
             return;
         }
+        let mut replay = Replay::behind(&self.states.newest.view);
         for entry in &entries[behind..] {
             let is_next = entry.position.index == self.position.map_or(0, |last| last.index + 1);
             self.lacks_entries |= !is_next || (entry.follows_loss && self.position != start);
             if !self.lacks_entries
-                && let Err(why) = include(&mut self.state, entry.position, &entry.record)
+                && let Err(why) = replay.include(&mut self.state, entry.position, &entry.record)
             {
                 self.lacks_entries = true;
                 self.unread.push(format!("log entry {} cannot be applied: {why}", entry.position.index));
@@ -221,10 +237,13 @@ impl Remains {
     }
 
     fn read_beyond_gaps(&mut self, entries: &[ScannedEntry]) {
-        let mut beyond = Transaction::over(self.states.newest.view.clone());
+        let newest = &self.states.newest.view;
+        let mut replay = Replay::behind(newest);
+        // A failure is among what is unread already.
+        let mut beyond = converted(newest).unwrap_or_else(|_| Transaction::over(newest.clone()));
         for entry in entries {
             // One that fails is a gap like any other.
-            drop(include(&mut beyond, entry.position, &entry.record));
+            drop(replay.include(&mut beyond, entry.position, &entry.record));
         }
         for (key, value) in beyond.written() {
             // New keys are among the unapplied ones.

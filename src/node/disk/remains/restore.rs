@@ -33,6 +33,8 @@ impl Remains {
             keyrings.dedup();
             CutOff::of(&repair.directory).write(log.last.unwrap_or_default(), &unapplied)?;
         }
-        repair.finish(log, &states.newest, position).await
+        let entries = log.entries.iter().map(|entry| (entry.position, &entry.record[..]));
+        let is_earlier = strongroom_upgrade::is_earlier(&states.newest.view, entries)?;
+        repair.finish(log, &states.newest, position, is_earlier).await
     }
 }

@@ -188,7 +188,7 @@ impl Consensus {
                 let origin = self.heed_kin(&certificate, address.to_owned(), answer.into_inner()).ok()?;
                 return Some(Kin { client, origin, recipient: described.recipient });
             }
-            // It runs an older release, or does not believe this node. Either way it goes on serving.
+            // It does not believe this node, or is a surviving node of an old release. Either way it goes on serving.
             Err(status) if own.fork_from(cluster).is_some() && status.code() != Code::Unavailable => {
                 self.strays().met(Kind::Rival, node, address.to_owned(), described.cluster);
             }

@@ -6,7 +6,7 @@
 //! | [`call_back`] | a clone serves nobody, and a leader that cannot be called steps down |
 //! | [`clock_skew`] | a node with a wrong clock stamps no commands |
 //! | [`disk_space`] | routine writes are refused before the disks are full |
-//! | [`feature_level`] | a new command is allowed once every member supports it |
+//! | [`feature_level`] | a new row format is used once every member can read it |
 //! | [`removed`] | a node that was removed from the cluster serves nobody |
 //! | [`succession`] | a node pauses while a related cluster, which [`kin`] has found, serves in its place |
 //!

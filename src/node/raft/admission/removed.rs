@@ -146,8 +146,9 @@ async fn check(consensus: &Consensus) -> Result<Next, NodeError> {
     Ok(if consensus.removal().reason().is_some() { Next::Never } else { Next::AsUsual })
 }
 
-/// Whether this node's own replica says that it was removed.
+/// Whether this node's own replica says that it was removed. A provisional state may say so of a removal that never took
+/// place.
 fn has_departed(consensus: &Consensus) -> bool {
     let departed = consensus.view().map(|view| lookup::has_departed(&view, consensus.options().id));
-    matches!(departed, Ok(Ok(true)))
+    matches!(departed, Ok(Ok(true))) && !consensus.waiting().holds()
 }

@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::latest::Answer;
-use strongroom_domain::state::StateError;
 use strongroom_domain::state::cache::Cached;
+use strongroom_domain::state::{State, StateError};
 use strongroom_store::decision::{DECISION_MAX_BYTES, Decision};
 use strongroom_store::transaction::Transaction;
 use strongroom_store::view::View;
@@ -16,6 +16,9 @@ use strongroom_values::refusal::Refusal;
 /// An entry is closed by the command that brings its rows to this size. A small command may change large rows.
 const ENTRY_FULL_BYTES: usize = 1024 * 1024;
 const CRASHED: &str = "a bug in Strongroom has ended this request. Report it with the log of the leader";
+
+/// What a command does to the state, at a position in the log.
+pub(super) type Rules = fn(&Command, &mut dyn State, LogPosition) -> Result<Answer, StateError>;
 
 /// Decides `commands` on the state of `view`, for the log entry at `position`. Blocks.
 ///
@@ -29,16 +32,26 @@ pub fn decide(
     position: LogPosition,
     commands: &[impl Borrow<Command>],
 ) -> Result<(Decision, Vec<Answer>), StateError> {
+    decide_by(Command::apply, view, position, commands)
+}
+
+/// As [`decide`], by the given `rules`.
+pub(super) fn decide_by(
+    rules: Rules,
+    view: &View,
+    position: LogPosition,
+    commands: &[impl Borrow<Command>],
+) -> Result<(Decision, Vec<Answer>), StateError> {
     let mut transaction = Transaction::over(view.clone());
     // The commands share a cache, so that they decode the policy and the keyring only once.
     let (mut state, mut answers) = (Cached::new(&mut transaction), Vec::new());
     for command in commands {
-        let answer = catch_unwind(AssertUnwindSafe(|| command.borrow().apply(&mut state, position)));
+        let answer = catch_unwind(AssertUnwindSafe(|| rules(command.borrow(), &mut state, position)));
         let answer = answer.unwrap_or_else(|_| Err(StateError(CRASHED.into())));
         let bytes = state.inner().changed_bytes();
         match answer {
             Ok(answer) if bytes <= DECISION_MAX_BYTES => answers.push(answer),
-            _ if !answers.is_empty() => return decide(view, position, &commands[..answers.len()]),
+            _ if !answers.is_empty() => return decide_by(rules, view, position, &commands[..answers.len()]),
             Ok(_) => {
                 return Ok((Decision::empty(view.position().unwrap_or_default()), vec![too_large(bytes)]));
             }

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::view::View;
 use strongroom_values::ids::{ClusterName, NodeId};
 
@@ -147,8 +146,7 @@ impl Consensus {
             KeyringChange::DropOldDataKeys => Arc::new(opened.without_old_data_keys()),
         };
         // In the same entry as a new recipient, so that every backup that it opens has its root.
-        let has_roots = self.feature_level()? >= FeatureLevel::VERSION_0_3;
-        let (keyring, failures) = keyring.with_roots(if has_roots { &offline } else { &[] })?;
+        let (keyring, failures) = keyring.with_roots(&offline)?;
         if let (KeyringChange::AddRoots, Some(failure)) = (change, failures.into_iter().next()) {
             return Err(failure.into());
         }

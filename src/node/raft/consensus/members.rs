@@ -39,7 +39,7 @@ impl Consensus {
         Ok(others.map(|(id, member)| (id, self.peer_clients().control(id, &member))).collect())
     }
 
-    /// The registered nodes that were not removed. Below feature level 13, only the configuration follows a move.
+    /// The registered nodes that were not removed. Their addresses are those of the configuration, if it has them.
     pub(in crate::raft) fn registered_members(&self) -> Result<Vec<(NodeId, Member)>, NodeError> {
         let view = self.view()?;
         let departed: BTreeSet<NodeId> = lookup::departed(&view)?.iter().map(|node| node.id).collect();

@@ -31,7 +31,6 @@ use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord};
 use strongroom_domain::command::{Action, Command};
 use strongroom_domain::latest::{AddedAction, AnyAction, Source};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{RevocationList, Tls};
 use strongroom_replication::Replica;
 use strongroom_replication::replica::Participation;
@@ -60,6 +59,7 @@ use super::admission::kin::Learned;
 use super::admission::removed::Removal;
 use super::admission::strays::Strays;
 use super::admission::succession::Succession;
+use super::cut_over::Waiting;
 use super::error::NodeError;
 use super::membership::MembershipLock;
 use super::now;
@@ -90,6 +90,8 @@ struct Core {
     removal: Removal,
     /// Keeps a node from serving while a related cluster serves in its place.
     succession: Arc<Succession>,
+    /// Keeps a node from leading, and from most serving, until it has the data of the upgraded cluster.
+    waiting: Waiting,
     learned: Learned,
     /// Keeps a clone from serving.
     call_backs: CallBacks,
@@ -113,6 +115,7 @@ impl Deref for Consensus {
 /// What keeps this node out of Raft.
 struct Exclusions {
     succession: Arc<Succession>,
+    waiting: Waiting,
     found_clone: CloneFinding,
 }
 
@@ -122,6 +125,10 @@ impl Participation for Exclusions {
                              restored one. Use the restored cluster";
         let why = || self.succession.pause().map_or_else(|| ENDED.to_owned(), |pause| pause.to_string());
         (!self.succession.takes_part()).then(why)
+    }
+
+    fn may_lead(&self) -> bool {
+        !self.waiting.holds()
     }
 
     fn is_clone(&self) -> bool {
@@ -142,9 +149,12 @@ impl Consensus {
         key: NodeKey,
     ) -> Result<Self, NodeError> {
         let (succession, removal) = (Arc::new(Succession::load(&directory)), Removal::load(&directory)?);
-        let call_backs = CallBacks::default();
-        let exclusions =
-            Exclusions { succession: succession.clone(), found_clone: call_backs.found_clone.clone() };
+        let (call_backs, waiting) = (CallBacks::default(), Waiting::load(&directory, &storage)?);
+        let exclusions = Exclusions {
+            succession: succession.clone(),
+            waiting: waiting.clone(),
+            found_clone: call_backs.found_clone.clone(),
+        };
         let (own, leader_changes) = (options.replica.clone(), options.metrics.raft.leader_changes.clone());
         let replica =
             Replica::start(own, (directory, storage), tls, Arc::new(exclusions), leader_changes).await?;
@@ -174,6 +184,7 @@ impl Consensus {
                 membership_lock: MembershipLock::default(),
                 removal,
                 succession,
+                waiting,
                 learned: Learned::default(),
                 call_backs,
                 strays: Strays::default(),
@@ -214,9 +225,7 @@ impl Consensus {
             // A damaged list must not keep its successor out.
             related.filter_map(|other| ListPart::join(&view, &other).ok()).collect()
         };
-        if self.feature_level()? >= FeatureLevel::VERSION_0_3
-            && self.peer_clients().tls().may_revoke_person(list, &earlier)
-        {
+        if self.peer_clients().tls().may_revoke_person(list, &earlier) {
             return Ok(|list, part| AnyAction::Added(AddedAction::StoreRevokingList(list, part)));
         }
         Ok(|list, part| Action::StoreList(list, part).into())
@@ -263,6 +272,11 @@ impl Consensus {
     /// Whether this node is paused for a related cluster.
     pub fn succession(&self) -> &Succession {
         &self.core.succession
+    }
+
+    /// Whether this node waits for the cut-over from an earlier release.
+    pub fn waiting(&self) -> &Waiting {
+        &self.core.waiting
     }
 
     /// The clones and old nodes that this node has met.

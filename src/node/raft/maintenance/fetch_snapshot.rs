@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use strongroom_protocol::proto::peer::SnapshotChunk;
+use strongroom_protocol::proto::peer::{FetchSnapshotRequest, SnapshotChunk};
 use strongroom_store::policy::space_for_snapshot;
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_store::{StoreError, format};
@@ -86,21 +86,27 @@ impl SnapshotOffers {
         Self { consensus: consensus.clone(), divergence: divergence.clone(), slots }
     }
 
-    /// Sends `caller` a snapshot that covers `min_index`.
+    /// Sends `caller` the snapshot that it asks for.
     ///
     /// # Errors
     /// As [`SnapshotOffers::covering`]; [`NodeError::Overloaded`] if two transfers are under way.
     pub async fn offer(
         &self,
         caller: NodeId,
-        min_index: u64,
+        request: FetchSnapshotRequest,
     ) -> Result<impl Stream<Item = SnapshotChunk> + Send + 'static, NodeError> {
         let permit = self.slots.clone().try_acquire_owned();
         let permit = permit.map_err(|_| NodeError::Overloaded {
             what: "simultaneous database transfers",
             limit: TRANSFERS_MAX,
         })?;
-        let file = self.covering(min_index).await?;
+        let file = match request.proposal.is_empty() {
+            true => self.covering(request.min_index).await?,
+            false => {
+                let held = self.consensus.waiting().proposal_of(format::decode(&request.proposal)?);
+                held.ok_or_else(|| PeerError::Transfer("the upgrade has moved on".to_owned()))?
+            }
+        };
         tracing::info!(node = caller, bytes = file.bytes(), "sending a snapshot to a node that asked for it");
         let header = OfferHeader { bytes: file.bytes(), sha256: file.sha256() };
         let chunks = file_chunks(format::encode(&header), file);
@@ -143,6 +149,7 @@ impl SnapshotOffers {
     }
 
     fn check_state(&self) -> Result<(), NodeError> {
+        self.consensus.waiting().check_is_over()?;
         if let Some(quarantine) = self.consensus.quarantine() {
             return Err(NodeError::Quarantined(quarantine));
         }

@@ -1,7 +1,7 @@
 //! Joins machines that older releases stored under several names, and adds the rows by which a machine is
 //! found under each of its names.
 //!
-//! The leader does this once, as soon as [`FeatureLevel::MACHINES`] is reached. [`apply::due`] tells what to
+//! The leader does this once, after the data was converted or restored. [`apply::due`] tells what to
 //! do with each machine. No progress is stored: a new leader starts from the first machine, and finds nothing
 //! to do for those that are done. Reading a million machines takes some seconds, with pauses in between.
 
@@ -14,9 +14,8 @@ use strongroom_domain::apply::{
 use strongroom_domain::command::{Action, Reply, ResealedKey, ReviewedMachine};
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
 use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::state::features::{FeatureLevel, ReviewRecord};
+use strongroom_domain::state::features::ReviewRecord;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_values::ids::MachineId;
 use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
@@ -51,11 +50,7 @@ pub(super) async fn watch(consensus: Consensus) {
 /// Joins all machines that are the same, if this node leads and no leader has done so yet.
 async fn join_machines(consensus: &Consensus) -> Result<(), NodeError> {
     let reader = consensus.clone();
-    let is_due = on_own_thread(move || {
-        let view = reader.view()?;
-        Ok(lookup::feature_level(&view)? >= FeatureLevel::MACHINES
-            && view.row::<ReviewRecord>(ONLY_ROW)?.is_none())
-    });
+    let is_due = on_own_thread(move || Ok(reader.view()?.row::<ReviewRecord>(ONLY_ROW)?.is_none()));
     if !consensus.leads() || consensus.quarantine().is_some() || !is_due.await? {
         return Ok(());
     }

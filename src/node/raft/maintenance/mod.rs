@@ -9,7 +9,6 @@
 //! | [`disk_usage`] | measures the disk and memory that this node uses, and keeps disk space in reserve |
 //! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one |
 //! | `handover` | brings the keys and reveals of a replaced cluster to its successor |
-//! | `index_secrets` | indexes the secrets and the released names that older versions stored |
 //! | `join_machines` | joins machines that older releases stored under several names |
 //! | [`key_check`] | opens every stored key every few hours |
 //! | `log_erasure` | cuts the log after an erasure |
@@ -26,7 +25,6 @@ pub mod disk_usage;
 pub mod divergence;
 pub mod fetch_snapshot;
 mod handover;
-mod index_secrets;
 mod join_machines;
 pub mod key_check;
 mod log_erasure;
@@ -53,6 +51,7 @@ use self::reports::Reports;
 use self::reseal::Resealing;
 use super::admission::{call_back, feature_level, kin, removed};
 use super::consensus::Consensus;
+use super::cut_over::duty as cut_over;
 use super::error::NodeError;
 use super::membership::Membership;
 use super::salvage::Salvager;
@@ -106,11 +105,14 @@ impl Maintenance {
         duties.start_optional("log-erasure", consensus, log_erasure::cut_erased);
         duties.start_optional("audit-expiry", consensus, audit_expiry::watch);
         duties.start_optional("join-machines", consensus, join_machines::watch);
-        duties.start_optional("index-secrets", consensus, index_secrets::watch);
         let data_dir = consensus.directory().path().to_owned();
         duties.start("disk-reserve", disk_usage::keep_reserves(data_dir, files.journal.clone()));
         let disk_usage = UsageMeter::start(consensus);
         let divergence = Divergence::start(consensus, membership, &disk_usage);
+        if consensus.directory().upgrade_folder().is_some() {
+            duties.start("upgrade-watch", cut_over::watch_others(consensus.clone()));
+            duties.start("upgrade", cut_over::run(consensus.clone(), divergence.clone()));
+        }
         Self {
             degraded_reveals: DegradedReveals::start(consensus, files.journal),
             key_check: KeyCheck::start(consensus),

@@ -32,7 +32,6 @@ use strongroom_domain::command::{Action, Command, Reply, Reseal, ResealedKey};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::latest::Source;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_values::ids::{Identity, KeyId, RequestId};
 use strongroom_values::refusal::Refusal;
 use tokio::time::{Instant, sleep};
@@ -229,13 +228,11 @@ impl Resealing {
         let view = self.consensus.view()?;
         let Some(stored) = lookup::keyring(&view)? else { return Ok(ResealAction::Nothing) };
         let offline = OfflineRecipients::in_use(&view)?;
-        let lacks_root = lookup::feature_level(&view)? >= FeatureLevel::VERSION_0_3
-            && !self.consensus.keyring_in(&view)?.lacking_roots(&offline).is_empty();
+        let lacks_root = !self.consensus.keyring_in(&view)?.lacking_roots(&offline).is_empty();
         // Last, because a broken plugin makes it fail again and again.
         let otherwise = if lacks_root { ResealAction::AddRoots } else { ResealAction::Nothing };
         let pass = lookup::resealing(&view)?.filter(|pass| pass.key_version == stored.current_key_version);
         if pass.as_ref().is_some_and(|pass| pass.dropped)
-            || lookup::feature_level(&view)? < FeatureLevel::RESEALING
             || !self.consensus.keyring_in(&view)?.has_old_data_keys()
         {
             return Ok(otherwise);

@@ -4,7 +4,6 @@ use std::fs;
 
 use strongroom_client::Deposit;
 use strongroom_domain::salvage::LastErasure;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_protocol::proto::{FailingDuty, StatusResponse};
@@ -106,7 +105,6 @@ async fn an_erased_name_leaves_the_log_when_that_is_due_and_the_node_restarts_wi
     let running = fixture.serve(1).await;
     let node = &running.node;
     until("the node leads", || node.leader_in_contact() == Some(1)).await;
-    until("the level is raised", || node.feature_level().unwrap() >= FeatureLevel::VERSION_0_3).await;
     let key_id = |number| KeyId(Uuid::from_u128(number));
     let deposit = |number, user: Option<&str>| Deposit {
         machine: format!("PC-{number}").parse().unwrap(),

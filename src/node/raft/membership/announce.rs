@@ -12,7 +12,6 @@ use futures_util::future::join_all;
 use strongroom_protocol::proto::peer::{AnnounceResponse, Announcement};
 use strongroom_values::ids::NodeId;
 use tokio::time::timeout;
-use tonic::Code;
 
 use super::Membership;
 use super::moves::PROBE_TIMEOUT;
@@ -83,15 +82,8 @@ impl Announcer {
         let due = others.iter().filter(|(other, _)| !is_well || !self.told.contains(other));
         let calls =
             due.map(|(other, member)| async { (*other, self.tell(*other, member, &announcement).await) });
-        let mut answers = BTreeMap::new();
-        for (other, answer) in join_all(calls).await {
-            match answer {
-                Ok(answer) => drop(answers.insert(other, answer)),
-                // An older release calls whatever address is recorded.
-                Err(Code::Unimplemented) => drop(self.told.insert(other)),
-                Err(_) => {}
-            }
-        }
+        let answers = join_all(calls).await.into_iter().filter_map(|(other, answer)| Some((other, answer?)));
+        let answers = BTreeMap::from_iter(answers);
         self.is_agreed = !answers.is_empty() && answers.values().all(|answer| answer.is_accepted);
         let mut objections: BTreeSet<String> =
             answers.values().map(|answer| answer.objection.clone()).collect();
@@ -131,10 +123,10 @@ impl Announcer {
         id: NodeId,
         member: &Member,
         announcement: &Announcement,
-    ) -> Result<AnnounceResponse, Code> {
+    ) -> Option<AnnounceResponse> {
         let mut client = self.membership.consensus.peer_clients().control(id, member);
         let answer = timeout(ANNOUNCE_TIMEOUT, client.announce(announcement.clone())).await;
-        Ok(answer.map_err(|_| Code::DeadlineExceeded)?.map_err(|status| status.code())?.into_inner())
+        Some(answer.ok()?.ok()?.into_inner())
     }
 
     /// As the leader: records this node's addresses if the members agree. Returns an objection, if there is one.

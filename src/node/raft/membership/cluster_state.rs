@@ -11,7 +11,6 @@ use super::super::error::NodeError;
 use super::Membership;
 use super::candidate::NodeRegister;
 use super::plan::{ClusterState, MemberHealth, MemberIds};
-use crate::raft::admission::feature_level::supported_by;
 use strongroom_replication::network::peers::describe;
 
 /// Longest a member may take to answer.
@@ -63,7 +62,6 @@ impl Membership {
             health,
             registered: register.nodes.iter().map(|node| node.id).collect(),
             departed: register.departed.iter().map(|node| node.id).collect(),
-            level: register.level,
         })
     }
 
@@ -85,8 +83,7 @@ impl Membership {
     pub(in crate::raft) async fn member_health(&self, id: NodeId) -> (MemberHealth, u64) {
         let own = self.consensus.options();
         if id == own.id {
-            let health =
-                MemberHealth { reachable: true, supports: own.feature_level, ..MemberHealth::default() };
+            let health = MemberHealth { reachable: true, ..MemberHealth::default() };
             return (health, self.consensus.applied());
         }
         let Some(mut client) = self.consensus.member_client(id) else { return Default::default() };
@@ -99,7 +96,6 @@ impl Membership {
                 || !status.quarantine.is_empty()
                 || !status.clock_fault.is_empty(),
             in_doubt: !status.doubt.is_empty(),
-            supports: supported_by(&status),
             ..MemberHealth::default()
         };
         (health, status.applied)

@@ -6,7 +6,6 @@ use std::time::Duration;
 use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::command::{Action, AdmitNode, Command, RemoveNode, Reply};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{LogPosition, NodeId, RequestId};
 use uuid::Uuid;
@@ -15,7 +14,6 @@ use super::super::error::NodeError;
 use super::candidate::Candidate;
 use super::refused::Refused;
 use super::{ChangeContext, Membership};
-use crate::raft::admission::feature_level;
 use crate::raft::consensus::KeyringChange;
 use crate::raft::on_own_thread;
 
@@ -104,10 +102,6 @@ impl Membership {
     ) -> Result<(), NodeError> {
         if lookup::departed(&self.consensus.view()?)?.iter().any(|departed| departed.id == node) {
             return Ok(());
-        }
-        // The plan has checked that every remaining member supports this level.
-        if self.consensus.feature_level()? < FeatureLevel::DEPARTURES {
-            feature_level::raise(&self.consensus, FeatureLevel::DEPARTURES).await?;
         }
         let mut attempts = 1..KEYRING_ATTEMPTS_MAX;
         loop {

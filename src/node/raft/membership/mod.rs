@@ -15,7 +15,7 @@
 //!   old and new voters, record the removal of the old node and rotate the data key, and leave the joint
 //!   configuration. That record is decisive: if the leader dies before it, the next one returns to the old
 //!   voters, otherwise it continues to the new ones.
-//! - *Demote*, *promote*: one entry. A leader of 0.2.0 makes a joint change, which the next leader completes.
+//! - *Demote*, *promote*: one entry.
 //!
 //! A member that has moved needs no operator: it announces its addresses (`announce`), and the others follow (`moves`).
 //! Nor does one whose identity was replaced (`new_identity`).

@@ -12,7 +12,6 @@ use strongroom_domain::apply::{NODE_ADDRESS_MAX_BYTES, ZONE_MAX_BYTES};
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, NodePlace};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::peer::{AnnounceResponse, Announcement};
 use strongroom_protocol::proto::status_text;
@@ -275,13 +274,12 @@ impl Membership {
         Ok(())
     }
 
-    /// Whether the register has other addresses for node `id`, and the feature level allows a change.
+    /// Whether the register has other addresses for node `id`.
     fn is_register_due(&self, id: NodeId, member: &Member) -> Result<bool, NodeError> {
-        let differs = lookup::node(&self.consensus.view()?, id)?.is_some_and(|known| {
+        Ok(lookup::node(&self.consensus.view()?, id)?.is_some_and(|known| {
             (&known.peer_address, &known.api_address, &known.zone)
                 != (&member.peer_address, &member.api_address, &member.zone)
-        });
-        Ok(differs && self.consensus.feature_level()? >= FeatureLevel::VERSION_0_3)
+        }))
     }
 }
 

@@ -7,7 +7,6 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::command::{Action, AdmitNode, Reply};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::peer::NewIdentity;
 use strongroom_values::ids::{Invalid, NodeId};
 
@@ -38,8 +37,7 @@ impl Membership {
     pub(super) async fn admit_identity(&self, id: NodeId, new: &NewIdentity) -> Result<(), NodeError> {
         let (consensus, NewIdentity { recipient, proof }) = (&self.consensus, new);
         let known = lookup::node(&consensus.view()?, id)?.filter(|known| known.recipient != *recipient);
-        let can_commit = consensus.leader_in_contact().is_some()
-            && consensus.feature_level()? >= FeatureLevel::VERSION_0_3;
+        let can_commit = consensus.leader_in_contact().is_some();
         let Some(known) = known.filter(|_| can_commit) else { return Ok(()) };
         self.refuse_in_quarantine()?;
         let expected = consensus.keyring()?.identity_proof(id, recipient);

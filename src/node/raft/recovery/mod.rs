@@ -23,17 +23,18 @@ use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::command::{Action, Command, RecoverCluster, Reply};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::peer::{self, DescribeResponse};
 use strongroom_protocol::tls::ExpectedPeer;
 use strongroom_store::StoreError;
-use strongroom_store::format::Payload;
+use strongroom_store::directory::DataDir;
+use strongroom_store::format::{self, Payload};
 use strongroom_store::log::StoredVote;
+use strongroom_upgrade::CutOver;
+use strongroom_upgrade::agreement::Standing;
 use strongroom_values::ids::{ClusterId, LogPosition, NodeId, Timestamp};
 use uuid::Uuid;
 
 pub use self::survey::{Allowed, KnownMembership, Loss, Objection, Survey, SurveyedMember, Survivor};
-use super::admission::feature_level;
 use super::consensus::Consensus;
 use super::consensus::decide::decide;
 use super::error::NodeError;
@@ -94,7 +95,7 @@ fn decode_survivor(described: DescribeResponse) -> Option<Survivor> {
         "" => None,
         id => Some(ClusterId(id.parse().ok()?)),
     };
-    Some(Survivor {
+    let survivor = Survivor {
         storage: described.storage.parse().ok()?,
         cluster,
         last: LogPosition { term: status.last_log_term, index: status.last_log },
@@ -107,7 +108,8 @@ fn decode_survivor(described: DescribeResponse) -> Option<Survivor> {
         can_rebuild: status.snapshot >= status.purged,
         in_doubt: !status.doubt.is_empty() || described.sees_two_histories,
         membership: decode_known_membership(described.membership.unwrap_or_default())?,
-    })
+    };
+    Some(with_old_log(survivor, format::decode(&described.standing).ok()))
 }
 
 fn decode_known_membership(membership: peer::KnownMembership) -> Option<KnownMembership> {
@@ -139,16 +141,17 @@ fn known_membership(membership: &Membership<NodeId, Member>) -> KnownMembership 
     }
 }
 
-/// Describes the `opened` storage. `storage` is the identity of its data directory.
+/// Describes the `opened` storage of `directory`.
 ///
 /// # Errors
 /// [`NodeError::Store`], [`NodeError::State`] if it cannot be read.
-pub async fn survivor(opened: &Storage, storage: Uuid) -> Result<Survivor, NodeError> {
+pub async fn survivor(opened: &Storage, directory: &DataDir) -> Result<Survivor, NodeError> {
     let log = opened.log.state().map_err(StoreError::Log)?;
     let cluster = lookup::cluster(&opened.state_store.view()?)?.map(|cluster| cluster.id);
     let applied = opened.state_store.applied().position;
-    Ok(Survivor {
-        storage,
+    let waiting = CutOver::open(directory, opened)?.map(|cut_over| cut_over.standing());
+    let survivor = Survivor {
+        storage: directory.storage(),
         cluster,
         last: log.last.max(applied).unwrap_or_default(),
         committed: log.committed.max(applied).map_or(0, |position| position.index),
@@ -160,7 +163,14 @@ pub async fn survivor(opened: &Storage, storage: Uuid) -> Result<Survivor, NodeE
         can_rebuild: opened.can_rebuild()?,
         in_doubt: opened.doubt.current().is_some() || opened.other_history.current().is_some(),
         membership: opened.last_membership().await?.as_ref().map(known_membership).unwrap_or_default(),
-    })
+    };
+    Ok(with_old_log(survivor, waiting))
+}
+
+/// A node that is `waiting` for an upgrade has all of its old log in its provisional state, and nothing to rebuild that from.
+fn with_old_log(survivor: Survivor, waiting: Option<Standing>) -> Survivor {
+    let Some(Standing { old_end, is_complete, .. }) = waiting else { return survivor };
+    Survivor { last: old_end, can_rebuild: false, in_doubt: survivor.in_doubt || !is_complete, ..survivor }
 }
 
 /// Starts a new history on a restored state with an empty log: applies `commands`, and makes this node the
@@ -217,16 +227,9 @@ pub fn rotated_keyring(opened: &Storage, key: &NodeKey) -> Result<KeyringRecord,
     Ok(next_keyring(&keyring, &record, &recipients)?.0)
 }
 
-/// The keyring of a cluster that begins at `level` from the state in `rows`, whose `keyring` is open. If an offline
+/// The keyring of a cluster that begins from the state in `rows`, whose `keyring` is open. If an offline
 /// identity has opened that, clients trust the new cluster whatever has happened to the old one since.
-pub(crate) fn restored_keyring(
-    keyring: &Keyring,
-    rows: &dyn Rows,
-    level: FeatureLevel,
-) -> Result<Keyring, NodeError> {
-    if level < FeatureLevel::VERSION_0_3 {
-        return Ok(keyring.rotated()?);
-    }
+pub(crate) fn restored_keyring(keyring: &Keyring, rows: &dyn Rows) -> Result<Keyring, NodeError> {
     let (mut members, departed) = (lookup::nodes(rows)?, lookup::departed(rows)?);
     members.retain(|member| departed.iter().all(|gone| gone.id != member.id));
     Ok(keyring.restored(&Vec::from_iter(members.into_iter().map(|member| member.api_address)))?)
@@ -292,11 +295,6 @@ impl Consensus {
         cluster: ClusterId,
         offline: Option<&OfflineIdentity>,
     ) -> Result<Vec<String>, NodeError> {
-        // As high as this node goes: below level 12, the new cluster would not remember the old one.
-        let needed = self.options().feature_level.max(FeatureLevel::DEPARTURES);
-        if self.feature_level()? < needed {
-            feature_level::raise(self, needed).await?;
-        }
         if self.cluster()?.ok_or(NodeError::NoCluster)?.id == cluster {
             return Ok(Vec::new());
         }
@@ -306,7 +304,7 @@ impl Consensus {
             Some(identity) => Arc::new(Keyring::open(&record.age_file, identity)?),
             None => self.keyring_in(&view)?,
         };
-        let restored = restored_keyring(&opened, &view, needed)?;
+        let restored = restored_keyring(&opened, &view)?;
         let recipients = [vec![self.recipient()], OfflineRecipients::in_use(&view)?].concat();
         drop(view);
         let (keyring, left_out) = next_keyring(&restored, &record, &recipients)?;

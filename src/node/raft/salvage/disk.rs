@@ -109,7 +109,7 @@ impl Disk {
     /// All changes, page by page: that of the CA, those of each state, then those of cut-off entries and the journal.
     pub fn changes(&self) -> impl Iterator<Item = Result<Vec<LostChange>, NodeError>> {
         let Self { remains, .. } = self;
-        let of_others = remains.other_states().flat_map(|state| ChangeReader::all(state));
+        let of_others = remains.other_states().flat_map(ChangeReader::all);
         // An error among these was reported when the disk was opened.
         let beyond_gaps =
             remains.beyond_gaps.iter().flat_map(|rows| ChangeReader::all(rows)).take_while(Result::is_ok);

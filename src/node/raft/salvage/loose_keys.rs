@@ -204,7 +204,6 @@ fn alone(key: KeyRecord) -> SalvagedKey {
 mod tests {
     use strongroom_domain::command::Action;
     use strongroom_domain::salvage::{Change, needs_of};
-    use strongroom_domain::state::features::FeatureLevel;
     use strongroom_domain::testing::{TestReplica, escrow};
     use strongroom_values::ids::Role;
 
@@ -212,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_doubtful_key_of_a_lost_computer_still_needs_an_approval() {
-        let mut replica = TestReplica::new(FeatureLevel::SUPPORTED);
+        let mut replica = TestReplica::new();
         replica.apply(Role::Importer, Action::Escrow(escrow(1)));
         let state = &mut replica.state;
         let key: KeyRecord = state.all().unwrap().remove(0);

@@ -5,15 +5,13 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 
 use strongroom_domain::access::names::sealed_for;
-use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX_BYTES, missing, too_new};
+use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX_BYTES, missing};
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::filing::KeyPlace;
-use strongroom_domain::command::{Action, BackupAction, Command, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::command::{Action, Command, Reply, SalvageOutcome, SalvagedKey};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::latest::{AddedAction, AnyAction, Source};
-use strongroom_domain::reports::lookup;
-use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, Change, LostChange};
-use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::wording;
 use strongroom_store::transaction::Transaction;
@@ -85,8 +83,7 @@ impl Consensus {
             tally.left = held_back + unopened;
             for part in in_entries(sealed) {
                 let ids: Vec<KeyId> = part.iter().map(|salvaged| salvaged.key.id).collect();
-                let has_quota = matches!(bringer, Bringer::OldNode) && self.has_changes()?;
-                let action = if has_quota {
+                let action = if matches!(bringer, Bringer::OldNode) {
                     Grown::Added(AddedAction::HandedOverKeys(part))
                 } else {
                     Action::Salvage(part).into()
@@ -136,14 +133,13 @@ impl Consensus {
                 ));
             }
         }
-        let (own, withholds) =
-            (self.keyring_in(&view)?, lookup::feature_level(&view)? >= FeatureLevel::VERSION_0_2);
+        let own = self.keyring_in(&view)?;
         drop(view);
         let keyrings = keyrings.iter().rev().filter(|_| !lacking.is_empty());
         let others = keyrings.filter_map(|record| self.keyring_cache().open_another(record).ok());
         let others: Vec<Keyring> = others.filter(|other| other.mark() == own.mark()).collect();
         let (mut sealed, mut unopened) = (Vec::new(), 0);
-        for (SalvagedKey { key, history, seen, .. }, place) in lacking {
+        for (SalvagedKey { key, history, .. }, place) in lacking {
             let opened = others.iter().chain([&*own]).find_map(|old| own.seal_for(old, key, &place).ok());
             let Some(Resealed { sealed: secret, sealed_package }) = opened else {
                 tracing::error!(key_id = %key.id, machine = %key.machine, "a lost key does not open");
@@ -154,8 +150,8 @@ impl Consensus {
             sealed.push(SalvagedKey {
                 key: KeyRecord { id, machine, sealed: secret, sealed_package, ..key.clone() },
                 history: history.clone(),
-                // They would get the other keys of the machine. Older levels have no other way to name them again.
-                seen: if withholds { Vec::new() } else { seen.clone() },
+                // Those users would get the other keys of the machine.
+                seen: Vec::new(),
                 instead_of: (id != key.id).then_some(key.id),
             });
         }
@@ -213,17 +209,12 @@ impl Consensus {
         changes: &[LostChange],
         bringer: &Bringer,
     ) -> Result<Vec<SalvageOutcome>, NodeError> {
-        let raise = self.own_command(Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3));
         let (consensus, command) =
             (self.clone(), self.command_as(bringer, action_for(changes.iter(), bringer)));
         on_own_thread(move || {
             let view = consensus.view()?;
             let last = view.position().unwrap_or_default();
             let (mut trial, next) = (Transaction::over(view), LogPosition { index: last.index + 1, ..last });
-            // During an upgrade, this tells which changes must wait for its end.
-            if lookup::feature_level(&trial)? < FeatureLevel::VERSION_0_3 {
-                raise.apply(&mut trial, next)?;
-            }
             match command.apply(&mut trial, next)?.reply {
                 Reply::Salvaged(outcomes) => Ok(outcomes),
                 other => Err(unexpected(other)),
@@ -241,9 +232,7 @@ impl Consensus {
         let mut outcomes = self.try_in_apply(changes, bringer).await?;
         let mut due = Vec::new();
         for (lost, outcome) in changes.iter().zip(&mut outcomes).filter(|(_, outcome)| is_lacking(outcome)) {
-            if !self.has_changes()? {
-                *outcome = self.merge_during_upgrade(lost).await?;
-            } else if let Some(done) = self.do_as_node(&lost.change, bringer).await? {
+            if let Some(done) = self.do_as_node(&lost.change, bringer).await? {
                 *outcome = done;
             } else {
                 due.push((lost, outcome));
@@ -258,28 +247,6 @@ impl Consensus {
             }
         }
         Ok(outcomes)
-    }
-
-    /// Older levels know only lost reveals.
-    async fn merge_during_upgrade(&self, lost: &LostChange) -> Result<SalvageOutcome, NodeError> {
-        let level = self.feature_level()?;
-        let action = match &lost.change {
-            Change::Reveal(entry) if level < FeatureLevel::VERSION_0_2 => {
-                Action::Reconcile((**entry).clone())
-            }
-            Change::Reveal(entry) => Action::Backup(BackupAction::Inherit(entry.clone())),
-            // Those levels keep no need, and no key must wait for the upgrade.
-            Change::KeyGuarded { .. } => return Ok(SalvageOutcome::KnownBefore),
-            _ => return Ok(SalvageOutcome::Refused(too_new(FeatureLevel::VERSION_0_3, level))),
-        };
-        Ok(match self.commit_as(&Bringer::Own, action.into()).await? {
-            Reply::Refused(refusal) => SalvageOutcome::Refused(refusal),
-            _ => SalvageOutcome::Kept,
-        })
-    }
-
-    fn has_changes(&self) -> Result<bool, NodeError> {
-        Ok(self.feature_level()? >= FeatureLevel::VERSION_0_3)
     }
 
     fn command_as(&self, bringer: &Bringer, action: AnyAction) -> Command {
@@ -330,31 +297,12 @@ mod tests {
     use strongroom_client::Deposit;
     use strongroom_domain::access::records::key_past::KeyPast;
     use strongroom_domain::apply::salvaged;
-    use strongroom_domain::salvage::{CHANGE_MAX_BYTES, MachinePast};
-    use strongroom_values::ids::Timestamp;
+    use strongroom_domain::reports::lookup;
+    use strongroom_domain::salvage::{CHANGE_MAX_BYTES, Change};
     use strongroom_values::secrets::SecretKind;
 
     use super::*;
     use crate::server::in_process::{Fixture, until};
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn the_past_of_a_machine_stays_behind_until_the_upgrade_has_ended() {
-        let fixture = Fixture::configured(1, "[upgrade]\nhold_feature_level = 12\n");
-        fixture.initialize(1).await;
-        let running = fixture.serve(1).await;
-        let (node, at) = (&running.node, Timestamp(1));
-        until("the level is raised", || node.feature_level().unwrap() == FeatureLevel::VERSION_0_2).await;
-        let change = Change::MachinePast(Box::new(MachinePast {
-            machine: "PC-1".parse().unwrap(),
-            former_ids: Vec::new(),
-            domain: String::new(),
-            first_seen: at,
-            users: Vec::new(),
-        }));
-        let lost = LostChange { origin: None, at, by: None, change, first_seen: Some(at) };
-        assert_eq!(node.merge_all_changes(&[lost], &Bringer::OldNode).await.unwrap().left, 1);
-        running.stop().await;
-    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_key_stays_behind_while_its_need_for_approval_is_refused() {
@@ -362,7 +310,7 @@ mod tests {
         fixture.initialize(1).await;
         let running = fixture.serve(1).await;
         let node = &running.node;
-        until("the level is raised", || node.has_changes().unwrap()).await;
+        until("the node leads", || node.leader_in_contact() == Some(1)).await;
         let deposit = Deposit {
             machine: "PC-1".parse().unwrap(),
             volume: "C:".parse().unwrap(),

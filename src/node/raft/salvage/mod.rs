@@ -27,8 +27,8 @@ use crate::disk::cut_off::CutOff;
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{ChangeReader, need_of_logged, needs_of};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::replaced::Replaced;
+use strongroom_upgrade::readable;
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
@@ -111,12 +111,11 @@ impl Salvager {
     async fn return_all(&self) -> Result<(), Failure> {
         for aside in self.due().await? {
             let is_healthy = self.consensus.voting_state().votes() && self.consensus.quarantine().is_none();
-            let (path, level) = match &aside {
-                SetAside::State(state) => (state.path(), FeatureLevel::SALVAGE),
-                // Lower levels know no disputed keys.
-                SetAside::CutOff(file) => (file.as_path(), FeatureLevel::VERSION_0_2),
+            let path = match &aside {
+                SetAside::State(state) => state.path(),
+                SetAside::CutOff(file) => file.as_path(),
             };
-            if !is_healthy || self.consensus.feature_level()? < level {
+            if !is_healthy {
                 continue;
             }
             let index = self.consensus.read_index().await.map_err(|error| Failure::from(&*error))?;
@@ -174,16 +173,18 @@ impl Salvager {
         let state = state.clone();
         let (old, keyring) = on_own_thread(move || {
             let view = state.view()?;
-            Ok((view.clone(), Vec::from_iter(lookup::keyring(&view)?)))
+            // An earlier release may have set it aside.
+            Ok((Arc::new(Mutex::new(readable(&view)?)), Vec::from_iter(lookup::keyring(&view)?)))
         })
         .await?;
         let (mut keys, mut changes, mut after) = (Tally::default(), Tally::default(), None);
         loop {
             let old = old.clone();
             let page = on_own_thread(move || {
-                let page = lookup::keys_after(&old, after, STEP_KEYS)?;
-                let needs = needs_of(&old, &page)?;
-                Ok((needs, page.into_iter().map(|key| salvaged(&old, key)).collect::<Result<Vec<_>, _>>()?))
+                let old = lock(&old);
+                let page = lookup::keys_after(&**old, after, STEP_KEYS)?;
+                let needs = needs_of(&**old, &page)?;
+                Ok((needs, page.into_iter().map(|key| salvaged(&**old, key)).collect::<Result<Vec<_>, _>>()?))
             });
             let (needs, page) = page.await?;
             let Some(last) = page.last() else { break };
@@ -195,7 +196,7 @@ impl Salvager {
         loop {
             let old = old.clone();
             let page;
-            (page, reader) = on_own_thread(move || Ok((reader.next(&old)?, reader))).await?;
+            (page, reader) = on_own_thread(move || Ok((reader.next(&**lock(&old))?, reader))).await?;
             let Some(page) = page else { break };
             changes += self.consensus.merge_all_changes(&page, &Bringer::Own).await?;
         }

@@ -16,7 +16,6 @@ pub use strongroom_domain::command::opened::{LostKey, OpenedKey};
 use strongroom_domain::keys::{KeyHistory, KeyRecord};
 use strongroom_domain::reports::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
 use strongroom_domain::salvage::LostChange;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::StoreError;
 use strongroom_values::ids::LogPosition;
 
@@ -35,7 +34,7 @@ impl OfflineDisk {
     /// # Errors
     /// [`ServerError::Seal`] if the identity does not open the keyring;
     /// [`ServerError::Store`] if the directory holds no storage, is in use, or no keyring is left in it;
-    /// [`ServerError::Node`] if it belongs to no cluster, or to one whose commands this release cannot apply.
+    /// [`ServerError::Node`] if it belongs to no cluster, or to one whose rows this release cannot read.
     pub fn open(data_dir: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {
         Self::of(Remains::read(data_dir)?, data_dir, key)
     }
@@ -153,13 +152,6 @@ impl OfflineDisk {
     /// Opens a key.
     pub fn open_key(&self, key: &KeyRecord) -> Result<OpenedKey, SealError> {
         self.0.keyrings.open_key(key).map(|(opened, _)| opened)
-    }
-
-    /// Whether `key` must not go back to a cluster at `level`. Below level 12 a cluster can neither withhold a key nor
-    /// set it aside, so a key that it may never have accepted would go to a later user of the machine.
-    pub fn must_wait(&self, key: &KeyRecord, level: FeatureLevel) -> bool {
-        level < FeatureLevel::VERSION_0_2
-            && (key.state.is_disputed_or_withdrawn() || self.0.loose_keys.is_only_in_log(key))
     }
 
     /// Opens a key to be restored to its cluster.

@@ -16,28 +16,30 @@
 
 mod damaged;
 
-use crate::raft::recovery;
+use crate::raft::admission::feature_level;
+use crate::raft::{now, recovery};
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
 use strongroom_config::Config;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::Revealers;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::directory::{DataDir, holds_data};
+use strongroom_store::log::StoredVote;
 use strongroom_store::recovery::RecoveryNote;
 use strongroom_store::{StoreError, replaced};
+use strongroom_upgrade::CutOver;
 use strongroom_values::ids::ClusterId;
 use uuid::Uuid;
 
 pub use self::damaged::lacks_identity;
 use super::{Claimed, ServerError, claim, storage_options};
 use crate::raft::recovery::{Allowed, Objection, Survey, ask, survey};
-use crate::raft::{Node, NodeError, StopReason};
+use crate::raft::{Node, NodeError};
 use crate::seal::{Keyring, OfflineIdentity};
 use strongroom_replication::network::peers::Peers;
 use strongroom_replication::replica::LEADER_LOST_ELECTIONS;
-use strongroom_replication::storage::Storage;
+use strongroom_replication::storage::{Storage, sole_voter};
 
 /// The operator's order.
 #[derive(Debug, Clone, Default)]
@@ -186,6 +188,7 @@ async fn carry_out(
         Some(note) => note,
         None => begin(&node, previous, plan.survey).await?,
     };
+    cut_over_alone(&node).await?;
     run_alone(node, cluster, offline).await
 }
 
@@ -204,9 +207,10 @@ async fn open_existing(config: &Config) -> Result<StoppedNode, ServerError> {
                 .to_owned();
         return Err(StoreError::Directory { path: config.data_dir.clone(), reason }.into());
     }
-    let Claimed { tls, directory, key, options, storage } = claim(config)?;
+    let Claimed { tls, directory, key, options, storage } = claim(config)?.converted(config).await?;
     // Only what this node has counts. A normal start would fetch a lost state from other members.
-    let storage = crate::disk::open_to_inspect(&directory, storage).await?;
+    let storage = crate::disk::open(&directory, storage).await?;
+    storage.replay_committed().await?;
     Ok(Claimed { tls, directory, key, options, storage })
 }
 
@@ -215,7 +219,7 @@ async fn make_plan(
     config: &Config,
     allowed: &Allowed,
 ) -> Result<RecoveryPlan, ServerError> {
-    let local = recovery::survivor(&node.storage, node.directory.storage()).await?;
+    let local = recovery::survivor(&node.storage, &node.directory).await?;
     if let Some(note) = begun(&node.directory, &node.storage)? {
         // The recovery continues: the other members no longer matter.
         let survey = Survey { node: config.node_id, running: false, local, asked: BTreeMap::new() };
@@ -265,12 +269,9 @@ async fn check(
     if order.confirmed != Some(previous) {
         return Err(RecoverError::Unconfirmed(previous));
     }
-    let supported = node.options.feature_level;
-    if supported < FeatureLevel::DEPARTURES {
-        return Err(
-            NodeError::from(StopReason::FeatureLevel { level: FeatureLevel::DEPARTURES, supported }).into()
-        );
-    }
+    // The node must be able to start, because it will commit the new cluster id.
+    let level = lookup::feature_level(&node.storage.state_store.view()?).map_err(NodeError::from)?;
+    feature_level::check(level, node.options.feature_level)?;
     if plan.begun.is_none() {
         // Fails now, and not after the log was changed, if the node cannot open its keyring.
         recovery::rotated_keyring(&node.storage, &node.key)?;
@@ -285,13 +286,37 @@ async fn begin(
     survey: Survey,
 ) -> Result<RecoveryNote, RecoverError> {
     let cluster = ClusterId(Uuid::new_v4());
-    let position = node.storage.next_position()?;
+    let mut cut_over = CutOver::open(&node.directory, &node.storage)?;
+    // A proposal has every acknowledged key, and this node's own data may not.
+    if let Some((_, proposal)) = cut_over.as_ref().and_then(CutOver::proposal) {
+        node.storage.state_store.install(proposal).await?;
+        node.storage.reconcile().await?;
+        cut_over = None;
+    }
+    let position =
+        cut_over.as_ref().map_or_else(|| node.storage.next_position(), |own| Ok(own.own_position()))?;
     let lost = survey.asked.into_keys().collect();
     let note = RecoveryNote { previous, cluster, position, lost };
     node.directory.write_recovery_note(&note)?;
-    let (id, member) = (node.options.id, node.options.member.clone());
-    node.storage.append_sole_voter(position, id, member).await?;
+    if cut_over.is_none() {
+        node.storage.append_sole_voter(position, node.options.id, node.options.member.clone()).await?;
+    }
     Ok(note)
+}
+
+/// Step 3 for a node that waits for the cut-over from an earlier release: it takes its own converted data, with itself as
+/// the only member.
+async fn cut_over_alone(node: &StoppedNode) -> Result<(), StoreError> {
+    let StoppedNode { directory, options, storage, .. } = node;
+    let Some(cut_over) = CutOver::open(directory, storage)? else { return Ok(()) };
+    let membership = sole_voter(options.id, options.member.clone())?;
+    let proposal = cut_over.own_proposal(storage, options.id, Some(membership), now())?;
+    let term = storage.next_position()?.term.max(cut_over.own_position().term);
+    let vote = StoredVote { term, committed: false, node: options.id };
+    storage.log.save_vote(vote).await.map_err(StoreError::Log)?;
+    directory.commit_upgrade()?;
+    storage.state_store.install(proposal).await?;
+    storage.reconcile().await
 }
 
 /// Runs the node without ports until the new cluster id is committed.
@@ -340,10 +365,13 @@ async fn open_to_write(node: StoppedNode, config: &Config) -> Result<StoppedNode
 
 /// The note of a recovery that has already changed the log.
 fn begun(directory: &DataDir, storage: &Storage) -> Result<Option<RecoveryNote>, StoreError> {
-    match directory.recovery_note()? {
-        Some(note) if storage.log.holds(note.position).map_err(StoreError::Log)? => Ok(Some(note)),
-        _ => Ok(None),
-    }
+    let Some(note) = directory.recovery_note()? else { return Ok(None) };
+    let is_begun = match CutOver::open(directory, storage)? {
+        // By an earlier release.
+        Some(cut_over) => cut_over.standing().old_end >= note.position,
+        None => storage.log.holds(note.position).map_err(StoreError::Log)?,
+    };
+    Ok(is_begun.then_some(note))
 }
 
 /// Refuses to serve data on which a recovery was begun and is not complete. Removes the note of one that

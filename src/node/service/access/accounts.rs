@@ -6,7 +6,6 @@ use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::latest::{AddedAction, Answer, AnyAction};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{
     self, ImportAccountsRequest, ImportAccountsResponse, ListAccountsRequest, ListAccountsResponse,
 };
@@ -35,21 +34,18 @@ impl Service {
         request: ImportAccountsRequest,
     ) -> Result<ImportAccountsResponse, ServiceError> {
         self.authorize_change(caller, Operation::EscrowMany).await?;
-        self.require_level(FeatureLevel::VERSION_0_3)?;
         let ImportAccountsRequest { accounts, dry_run } = request;
         if !accounts.is_empty() {
             wire::check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
         }
         let mut accounts = accounts.iter().map(account).collect::<Result<Vec<_>, _>>()?;
-        if self.node.feature_level()? >= FeatureLevel::VERSION_0_4 {
-            let marked = self.read_state(move |view| {
-                for account in &mut accounts {
-                    account.is_renamed = account.is_rename(view)?;
-                }
-                Ok(accounts)
-            });
-            accounts = marked.await?;
-        }
+        let marked = self.read_state(move |view| {
+            for account in &mut accounts {
+                account.is_renamed = account.is_rename(view)?;
+            }
+            Ok(accounts)
+        });
+        let accounts = marked.await?;
         let command = caller.bulk_command(AnyAction::Added(AddedAction::ImportAccounts(accounts.clone())));
         let Trial { answer, has_effect, ended } = self.try_accounts(command.clone(), accounts).await?;
         let (reply, denial) = if has_effect && !dry_run {

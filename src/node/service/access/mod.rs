@@ -19,7 +19,6 @@ use strongroom_domain::command::{Action, Command, Reply};
 use strongroom_domain::latest::{Cause, Computer};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
@@ -185,7 +184,6 @@ impl Service {
         request: ImportPeopleRequest,
     ) -> Result<ImportPeopleResponse, ServiceError> {
         self.authorize(caller, Operation::EscrowMany)?;
-        self.require_level(FeatureLevel::VERSION_0_2)?;
         let people = request.people;
         wire::check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
         let people = people.iter().map(|person| person.names.iter().map(|name| name.parse()).collect());
@@ -207,8 +205,7 @@ impl Service {
         operation: Operation,
     ) -> Result<(), ServiceError> {
         self.authorize(caller, operation)?;
-        self.fresh(Consistency::Quorum.into()).await?;
-        self.require_level(FeatureLevel::VERSION_0_2)
+        self.fresh(Consistency::Quorum.into()).await.map(drop)
     }
 
     /// `None` if the change was made before, and nothing is left to do.
@@ -260,8 +257,7 @@ impl Service {
     /// of one machine an officer means.
     fn name_as_typed(&self, typed: &str, id: &MachineId) -> Result<MachineId, ServiceError> {
         let (typed, view) = (MachineId::called(typed)?, self.node.view()?);
-        let is_found = lookup::feature_level(&view)? >= FeatureLevel::VERSION_0_3
-            && matches!(find_by_name(&view, &typed)?.as_slice(), [only] if only == id);
+        let is_found = matches!(find_by_name(&view, &typed)?.as_slice(), [only] if only == id);
         Ok(if is_found { typed } else { id.clone() })
     }
 

@@ -20,7 +20,6 @@ use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{ConfirmKeyRequest, Consistency, EscrowRequest};
 use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_values::secret::Secret;
@@ -260,7 +259,6 @@ impl Checkins {
 
     fn authorize(&self, sender: &CheckinSender) -> Result<(), ServiceError> {
         self.service.authorize(&sender.caller, Operation::Escrow)?;
-        self.service.require_level(FeatureLevel::MACHINES)?;
         self.service.check_speaks_for(&sender.caller, Operation::Escrow, &sender.serial)?;
         self.requests.take(sender.network)
     }
@@ -416,10 +414,7 @@ impl Checkins {
     async fn holdings(&self, sender: &CheckinSender) -> Result<MachineHoldings, ServiceError> {
         let machine = self.service.known_machine(sender.serial.as_str())?;
         let caller = sender.caller.clone();
-        let held =
-            self.service.read_state(move |view| Ok(MachineHoldings::read(view, &machine, &caller)?)).await?;
-        held.check_proof(sender.proof)?;
-        Ok(held)
+        Ok(self.service.read_state(move |view| Ok(MachineHoldings::read(view, &machine, &caller)?)).await?)
     }
 
     async fn wait_for_quorum(&self) -> Result<(), ServiceError> {

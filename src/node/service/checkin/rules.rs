@@ -1,6 +1,5 @@
 //! The rules of a check-in: the changes that a sender may make to the keys of a machine.
 
-use strongroom_domain::access::credentials::enrolment::{DeviceRecord, devices_of};
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
@@ -8,9 +7,8 @@ use strongroom_domain::latest::Computer;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::contact::is_contact_due;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::{Rows, RowsExt as _, StateError};
-use strongroom_values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_values::ids::{DeviceId, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::Fingerprint;
 use strongroom_values::secrets::SecretKind;
@@ -18,7 +16,7 @@ use strongroom_values::tally::DAY_MS;
 
 use super::{CheckinProof, CheckinSender};
 use crate::service::authz::Caller;
-use crate::service::{ServiceError, now};
+use crate::service::now;
 
 /// Most recent keys of one fleet on one machine that are not replaced. More could push the real key out of a search, so they
 /// are stored aside. Twice as many while one of them must be rotated, so that its successor fits.
@@ -31,62 +29,23 @@ pub(super) struct MachineHoldings {
     pub machine: Option<MachineRecord>,
     pub keys: Vec<MachineKeyState>,
     last_contact: Option<Timestamp>,
-    /// `None` for an unknown machine, and below the feature level of assignments.
+    /// `None` for an unknown machine.
     access: Option<Computer>,
     /// The sender, unless its certificate was issued by hand.
     device: Option<DeviceId>,
-    /// The cluster is below feature level 13, where the keys of a weaker sender could reach the machine's users.
-    refuses_weaker_proofs: bool,
-    /// A device has enrolled as this machine. It may be revoked. It is only read if weaker proofs are refused.
-    has_enrolled: bool,
 }
 
 impl MachineHoldings {
     pub fn read(rows: &dyn Rows, id: &MachineId, sender: &Caller) -> Result<Self, StateError> {
         let machine = lookup::machine(rows, id)?;
-        let level = lookup::feature_level(rows)?;
-        let (has_assignments, refuses_weaker_proofs) =
-            (level >= FeatureLevel::VERSION_0_2, level < FeatureLevel::VERSION_0_3);
-        let access =
-            machine.as_ref().filter(|_| has_assignments).map(|known| Computer::read(rows, known, now()));
-        let devices: Vec<DeviceRecord> = match has_assignments {
-            _ if !refuses_weaker_proofs => Vec::new(),
-            true => devices_of(rows, id)?,
-            false => rows.rows(&DeviceRecord::prefix(id), None, 1)?,
-        };
+        let access = machine.as_ref().map(|known| Computer::read(rows, known, now()));
         Ok(Self {
             keys: machine.as_ref().map(|machine| all_keys_of(rows, machine)).transpose()?.unwrap_or_default(),
             access: access.transpose()?,
             device: sender.source.device(),
             machine,
             last_contact: lookup::last_contact(rows, id)?.map(|contact| contact.at),
-            refuses_weaker_proofs,
-            has_enrolled: !devices.is_empty(),
         })
-    }
-
-    /// Below feature level 13, refuses a weaker proof than the machine is known to have. From then on the key is stored, and
-    /// withheld if it is in doubt: a stranger with the rollout key must not lock a Mac out.
-    pub fn check_proof(&self, proof: CheckinProof) -> Result<(), ServiceError> {
-        if !self.refuses_weaker_proofs {
-            return Ok(());
-        }
-        if proof != CheckinProof::ClusterCertificate && self.has_enrolled {
-            return Err(ServiceError::permission_denied(
-                "this computer is enrolled, so it must check in with the certificate that the cluster \
-                 issued to it. If that certificate is lost, ask an officer to run `strongroom machine \
-                 release NAME`, which revokes it, and then enrol the computer again",
-            ));
-        }
-        if proof == CheckinProof::FleetKey
-            && self.unreplaced().any(|known| known.key.escrowed_by.role == Role::Agent)
-        {
-            return Err(ServiceError::permission_denied(
-                "this computer has escrowed a key with a certificate, so a check-in token (fleet key) is \
-                 not accepted for it. Check in with its certificate",
-            ));
-        }
-        Ok(())
     }
 
     /// The stored key with this secret. Of several it is the first, so a later copy never settles its rotation.
@@ -246,6 +205,8 @@ mod tests {
     use strongroom_domain::testing;
     use strongroom_values::ids::LogPosition;
 
+    use strongroom_values::ids::Role;
+
     use super::*;
 
     /// Whether a fleet's second key on `volume` is confirmed, and so retires its first one, which was revealed.
@@ -282,8 +243,6 @@ mod tests {
             last_contact: None,
             access: None,
             device: None,
-            refuses_weaker_proofs: false,
-            has_enrolled: false,
         };
         held.should_confirm(&sender, &held.keys[1])
     }
@@ -293,22 +252,5 @@ mod tests {
         assert!(!retires_the_revealed_key(SecretKind::Generic, VolumeId::DOUBTFUL));
         assert!(retires_the_revealed_key(SecretKind::Generic, "root"));
         assert!(retires_the_revealed_key(SecretKind::FilevaultRecovery, VolumeId::DOUBTFUL));
-    }
-
-    #[test]
-    fn an_enrolled_namesake_refuses_a_check_in_only_below_level_13() {
-        for refuses_weaker_proofs in [true, false] {
-            let held = MachineHoldings {
-                machine: None,
-                keys: Vec::new(),
-                last_contact: None,
-                access: None,
-                device: None,
-                refuses_weaker_proofs,
-                has_enrolled: true,
-            };
-            assert_eq!(held.check_proof(CheckinProof::FleetKey).is_err(), refuses_weaker_proofs);
-            assert!(held.check_proof(CheckinProof::ClusterCertificate).is_ok());
-        }
     }
 }

@@ -13,7 +13,6 @@ use strongroom_domain::latest::CompliancePolicy;
 use strongroom_domain::machines::reported::StateAt;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::{Bundle, ReportKind, lookup};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{
     Consistency, DecideExemptionRequest, DecideExemptionResponse, GetComplianceRequest,
     GetComplianceResponse, ListExemptionsRequest, ListExemptionsResponse, PutComplianceRequest,
@@ -42,7 +41,6 @@ impl Service {
         request: PutComplianceRequest,
     ) -> Result<PutComplianceResponse, ServiceError> {
         self.authorize(caller, Operation::ReportCompliance)?;
-        self.require_level(FeatureLevel::COMPLIANCE)?;
         let stored = Box::pin(self.store_and_answer(caller, request));
         self.unless_removed(stored).await
     }
@@ -83,7 +81,7 @@ impl Service {
         caller: &Caller,
         request: DecideExemptionRequest,
     ) -> Result<DecideExemptionResponse, ServiceError> {
-        self.authorize(caller, self.unless_root(caller, Operation::DecideExemption)?)?;
+        self.authorize(caller, self.unless_root(caller, Operation::DecideExemption))?;
         let DecideExemptionRequest { request_id, machine, exemption, decision, until_ms } = request;
         let machine = self.known_machine(&machine)?;
         let exemption = wire::uuid("exemption", &exemption).map(RequestId)?;
@@ -129,7 +127,7 @@ impl Service {
         &self,
         caller: &Caller,
     ) -> Result<Vec<strongroom_protocol::proto::Exemption>, ServiceError> {
-        self.authorize(caller, self.unless_root(caller, Operation::DecideExemption)?)?;
+        self.authorize(caller, self.unless_root(caller, Operation::DecideExemption))?;
         let (known, node) = (self.waiting_exemptions.clone(), self.node.clone());
         // The view is taken under the lock. An older one would forget a request that a newer one has found.
         let look = move || {
@@ -191,12 +189,6 @@ impl Service {
         self.authorize(caller, Operation::SetCompliancePolicy)?;
         let SetCompliancePolicyRequest { request_id, policy, replaces } = request;
         let policy = CompliancePolicy::from_json(&policy)?;
-        CompliancePolicy::required_level(&policy.to_json())
-            .map_or(Ok(()), |level| self.require_level(level))?;
-        if !policy.is_released() {
-            // An older leader would accept the policy, but older members could not read it.
-            self.require_level(FeatureLevel::VERSION_0_2)?;
-        }
         let action = Action::SetCompliancePolicy(SetPolicy { policy: policy.to_json(), replaces });
         match self.commit_decision(&request_id, caller, action).await? {
             Reply::CompliancePolicySet { version } => {
@@ -214,7 +206,6 @@ impl Service {
         action: Action,
     ) -> Result<Reply, ServiceError> {
         let request = wire::request_id(request_id)?;
-        self.require_level(FeatureLevel::COMPLIANCE)?;
         Ok(self.commit(&caller.command(request, action)).await?.reply)
     }
 

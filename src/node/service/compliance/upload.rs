@@ -15,7 +15,6 @@ use strongroom_domain::latest::{AddedAction, AgentRecord, AgentReport, AnyAction
 use strongroom_domain::machines::reported::{ComplianceDocument, MachineReport, Merged};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
 use strongroom_protocol::proto::{
     self as proto, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse, WaitingUsers,
@@ -54,7 +53,6 @@ impl Service {
         request: RequestStream<PutManyRequest>,
     ) -> Result<ResponseStream<PutManyResponse>, ServiceError> {
         self.authorize(caller, Operation::ReportComplianceMany)?;
-        self.require_level(FeatureLevel::COMPLIANCE)?;
         let (serving, answers) = Serving::begin(self, caller, self.streams.uploads.take()?, ANSWERS_AHEAD);
         let (service, caller, serving) = (self.clone(), caller.clone(), Arc::new(serving));
         spawn(async move {
@@ -77,8 +75,6 @@ impl Service {
         let document = self.read_report(caller, &request.document, &mut String::new())?;
         self.check_speaks_for(caller, Operation::ReportCompliance, &document.0.machine)?;
         let own = wire::optional(&request.agent_report, AgentReport::from_json)?;
-        // Until every member can store it, the report must do without it.
-        let own = own.filter(|_| self.require_level(FeatureLevel::VERSION_0_3).is_ok());
         let reports = self.place_reports(caller, vec![document]).await?;
         let machine = reports[0].machine.to_string();
         let (outcomes, Stored { index, waiting_users }) = self.commit_reports(caller, reports, own).await?;
@@ -137,7 +133,6 @@ impl Service {
         let guessed = is_guessed.then(|| report.machine.clone());
         report.machine =
             self.resolve_machine(&report.machine, domain_by(&caller.identity, &report.domain))?;
-        report.users = self.storable_users(report.users)?;
         let name = guessed.unwrap_or_else(|| report.machine.clone());
         let label = MachineLabel { tpm, ..MachineLabel::read(name, &report.domain, "", &serial) };
         Ok((report, label))

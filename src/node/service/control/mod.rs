@@ -17,7 +17,6 @@ use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Policy};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
@@ -46,14 +45,7 @@ impl Service {
         caller: &Caller,
         request: ListRequestsRequest,
     ) -> Result<ListRequestsResponse, ServiceError> {
-        if !self.has_control() {
-            self.authorize(caller, Operation::Status)?;
-            return Ok(ListRequestsResponse {
-                requests: Vec::new(),
-                control: Some(TwoPersonControl::default()),
-            });
-        }
-        self.authorize_within(caller, self.unless_root(caller, Operation::ShowPolicy)?)?;
+        self.authorize_within(caller, self.unless_root(caller, Operation::ShowPolicy))?;
         self.fresh(request.consistency).await?;
         let mut requests = if decides(caller) { self.whole_queue(caller).await? } else { Vec::new() };
         requests.extend(self.many_in_queue(caller).await?);
@@ -86,9 +78,8 @@ impl Service {
         if is_desk {
             self.authorize_within(caller, Operation::Approve)?;
         } else {
-            self.authorize(caller, self.unless_root(caller, Operation::ManageAccess)?)?;
+            self.authorize(caller, self.unless_root(caller, Operation::ManageAccess))?;
         }
-        self.require_level(FeatureLevel::VERSION_0_3)?;
         let id = RequestId(wire::uuid("id", &request.id)?);
         let after: Option<MachineId> = wire::optional(&request.after, str::parse)?;
         self.catch_up().await;
@@ -141,7 +132,7 @@ impl Service {
         caller: &Caller,
         request: RequireApprovalRequest,
     ) -> Result<TwoPersonControl, ServiceError> {
-        self.authorize(caller, self.unless_root(caller, Operation::SetPolicy)?)?;
+        self.authorize(caller, self.unless_root(caller, Operation::SetPolicy))?;
         self.commit_added(caller, &request.request_id, AddedAction::RequireApproval(request.on)).await?;
         tracing::info!(by = %caller.identity, on = request.on, "two-person control is switched");
         Ok(switch(&self.node.view()?)?)
@@ -153,7 +144,7 @@ impl Service {
         caller: &Caller,
         request: LiftBlockRequest,
     ) -> Result<LiftBlockResponse, ServiceError> {
-        self.authorize(caller, self.unless_root(caller, Operation::ManageAccess)?)?;
+        self.authorize(caller, self.unless_root(caller, Operation::ManageAccess))?;
         let LiftBlockRequest { request_id, name } = request;
         if name.trim().is_empty() || name.len() > NAME_MAX_BYTES {
             let expected = format!(
@@ -179,7 +170,7 @@ impl Service {
             Some(_) => self.acting(caller.clone(), |role| (role == Role::Officer).then_some(0)),
             None => caller.clone(),
         };
-        if !self.has_control() || !decides(caller) || lookup::approval(&self.node.view()?, id)?.is_some() {
+        if !decides(caller) || lookup::approval(&self.node.view()?, id)?.is_some() {
             return Ok(false);
         }
         let known = self.read_state(move |view| {
@@ -222,14 +213,10 @@ impl Service {
 
     /// What the status advises `caller` about the control. A state that cannot be read is reported elsewhere.
     pub(crate) async fn control_advice(&self, caller: &Caller) -> Vec<String> {
-        if matches!(caller.identity.role, Role::Agent | Role::SelfService) || !self.has_control() {
+        if matches!(caller.identity.role, Role::Agent | Role::SelfService) {
             return Vec::new();
         }
         self.read_state(|view| Ok(advice(view)?)).await.unwrap_or_default()
-    }
-
-    fn has_control(&self) -> bool {
-        self.node.feature_level().is_ok_and(|level| level >= FeatureLevel::VERSION_0_3)
     }
 
     async fn whole_queue(&self, caller: &Caller) -> Result<Vec<GuardedRequest>, ServiceError> {
@@ -243,7 +230,6 @@ impl Service {
         request_id: &str,
         action: AddedAction,
     ) -> Result<(), ServiceError> {
-        self.require_level(FeatureLevel::VERSION_0_3)?;
         let command = caller.command(wire::request_id(request_id)?, Grown::Added(action));
         match self.commit_and_wait(&command).await?.reply {
             Reply::Noted => Ok(()),

@@ -25,7 +25,6 @@ async fn first_node(fixture: &Fixture) -> Running {
     let running = fixture.serve(1).await;
     let node = &running.node;
     until("the node leads", || node.leader_in_contact() == Some(1)).await;
-    until("the level is raised", || node.feature_level().unwrap() >= FeatureLevel::VERSION_0_3).await;
     running
 }
 

@@ -8,7 +8,6 @@ use strongroom_domain::latest::{AddedAction, RowDetails, SourceLink, StatedUsers
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::cache::Cached;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::{
     self as proto, CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
@@ -30,9 +29,7 @@ impl Service {
         request: JoinSourcesRequest,
     ) -> Result<JoinSourcesResponse, ServiceError> {
         wire::check_count("rows", request.rows.len(), MACHINES_PER_ENTRY_MAX)?;
-        if !self.follows_imports(caller).await? {
-            return Ok(JoinSourcesResponse::default());
-        }
+        self.authorize_change(caller, Operation::EscrowMany).await?;
         let import = current_import();
         let read = self.read_state(move |view| {
             let view = &Cached::new(view);
@@ -77,9 +74,7 @@ impl Service {
         if !request.rows.is_empty() {
             wire::check_count("rows", request.rows.len(), MACHINES_PER_ENTRY_MAX)?;
         }
-        if !self.follows_imports(caller).await? {
-            return Ok(CountImportResponse::default());
-        }
+        self.authorize_change(caller, Operation::EscrowMany).await?;
         let mut rows = Vec::from_iter(request.rows.into_iter().filter_map(|row| foreseen_row(row).ok()));
         let (command, node) = (caller.import_command(Action::ImportMachines(Vec::new())), self.node.clone());
         let counted = on_own_thread(move || {
@@ -104,15 +99,6 @@ impl Service {
             })
         });
         Ok(counted.await?)
-    }
-
-    /// Authorises an importer, and says whether the cluster's feature level has both of these.
-    async fn follows_imports(&self, caller: &Caller) -> Result<bool, ServiceError> {
-        self.authorize(caller, Operation::EscrowMany)?;
-        if self.node.feature_level()? < FeatureLevel::VERSION_0_3 {
-            return Ok(false);
-        }
-        self.authorize_change(caller, Operation::EscrowMany).await.map(|()| true)
     }
 }
 

@@ -2,11 +2,10 @@
 
 use strongroom_domain::access::names::resolve;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::keys::sources::{IndexProgress, KeySources, SecretRecord};
+use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::latest::Computer;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
 use strongroom_values::deposit::ImportedDeposit;
@@ -24,12 +23,6 @@ impl Service {
         records: Vec<EscrowRequest>,
     ) -> Result<VerifyKeysResponse, ServiceError> {
         wire::check_count("records", records.len(), RECORDS_PER_MESSAGE_MAX)?;
-        if self.node.view()?.row::<IndexProgress>(ONLY_ROW).map_err(NodeError::from)?.is_some() {
-            return Err(ServiceError::unavailable(
-                "the cluster is still indexing its keys after the upgrade",
-            )
-            .with_hint("try again in a few minutes"));
-        }
         let node = self.node.clone();
         let answers = on_own_thread(move || {
             let view = node.view()?;

@@ -42,6 +42,7 @@ impl From<NodeError> for ServiceError {
             | NodeError::Clock(_)
             | NodeError::Declined(_)
             | NodeError::Excluded(_)
+            | NodeError::Upgrading(_)
             | NodeError::Journal(_)
             | NodeError::NoCluster
             | NodeError::NoQuorum(_)
@@ -137,7 +138,7 @@ pub(in crate::service) fn degraded_reveal(
 
 /// The same error as `apply` gives, so that a computer outside the caller's groups looks like an unknown one.
 pub(in crate::service) fn unknown_machine(id: impl Display) -> ServiceError {
-    Refusal::NotFound(format!("no machine {id} is known")).into()
+    Refusal::unknown_machine(id).into()
 }
 
 /// The key of a reveal is no longer the one that was allowed.
@@ -196,7 +197,7 @@ impl ServiceError {
     }
 }
 
-/// A denial up to level 12, or from a journal, has its cause only in its text.
+/// A denial from a journal has its cause only in its text.
 impl From<Refusal> for ServiceError {
     fn from(refusal: Refusal) -> Self {
         let message = wording::message(&refusal);

@@ -10,10 +10,9 @@ use strongroom_domain::apply::{
     ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES,
 };
 use strongroom_domain::command::filing::{Filing, SealedCopy};
-use strongroom_domain::command::{Action, BatchedEscrow, EscrowAnswer, Escrowed, ImportedKey, Reply};
+use strongroom_domain::command::{Action, EscrowAnswer, Escrowed, ImportedKey, Reply};
 use strongroom_domain::latest::{Denial, StatedUsers};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::{
     EscrowManyAnswer, EscrowManyResponse, EscrowRequest, KeptRecord, WaitingUsers,
@@ -181,7 +180,6 @@ impl Service {
         if !machine.has_host_of(&deposit.machine) {
             record.notes.rename = Renaming::Never;
         }
-        deposit.user = self.storable_user(deposit.user.take())?;
         self.use_stored_volume_name(deposit, &machine)?;
         let escrow = seal(keyring, deposit, &machine, None)?;
         let (domain, made_at) = (machine_domain.clone(), *made_at);
@@ -313,15 +311,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<(u64, Vec<EscrowAnswer>, Option<Denial>), ServiceError> {
         let count = keys.len();
-        let level = self.node.feature_level()?;
-        // Below its level, apply refuses this command: a correction must not pass for an ordinary import.
-        let action = if level >= FeatureLevel::VERSION_0_2 || keys.iter().any(|(_, notes)| notes.overrules) {
-            Action::Filing(Filing::ImportKeys(keys), sealings)
-        } else if level >= FeatureLevel::MACHINES {
-            Action::ImportKeys(keys.into_iter().map(|(key, _)| key).collect())
-        } else {
-            Action::EscrowMany(keys.into_iter().map(|(key, _)| BatchedEscrow::from(key)).collect())
-        };
+        let action = Action::Filing(Filing::ImportKeys(keys), sealings);
         let Committed { position, reply, denial } =
             self.commit_by(deadline, &caller.import_command(action)).await?;
         match reply {

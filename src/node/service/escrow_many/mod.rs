@@ -17,7 +17,6 @@ use std::collections::VecDeque;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{EscrowManyRequest, EscrowManyResponse, EscrowRequest};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
@@ -48,7 +47,6 @@ impl Service {
         request: EscrowManyRequest,
     ) -> Result<EscrowManyResponse, ServiceError> {
         self.authorize(caller, Operation::EscrowMany)?;
-        self.require_level(FeatureLevel::BULK)?;
         let (mut records, mut all) = (records_of(request)?, EscrowManyResponse::default());
         while !records.is_empty() {
             let (mut batch, keyring) = (Batch::default(), self.node.keyring()?);
@@ -75,7 +73,6 @@ impl Service {
         request: RequestStream<EscrowManyRequest>,
     ) -> Result<ResponseStream<EscrowManyResponse>, ServiceError> {
         self.authorize(caller, Operation::EscrowMany)?;
-        self.require_level(FeatureLevel::BULK)?;
         let (serving, answers) = Serving::begin(self, caller, self.streams.imports.take()?, ANSWERS_AHEAD);
         let import = KeyImport {
             service: self.clone(),

@@ -12,7 +12,6 @@ use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::latest::AddedAction;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, LeftOutKey, RevealManyRequest, RevealManyResponse, RevealedKey,
@@ -93,7 +92,6 @@ impl Service {
         let caller = self.in_best_role(caller, |role| (role == Role::HelpdeskAdvanced).then_some(0));
         self.authorize_within(&caller, Operation::Recover)?;
         many::check_role(&caller.identity)?;
-        self.require_level(FeatureLevel::VERSION_0_3)?;
         Ok(caller)
     }
 

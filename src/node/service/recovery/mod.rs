@@ -17,7 +17,6 @@ use strongroom_domain::latest::{AddedAction, Denial, Reason};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::lookup::{self, FoundKeys, Query};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
@@ -255,16 +254,13 @@ impl Service {
         let denied = self.authorize_or_deny(caller, Operation::Recover)?;
         let began = Instant::now();
         let (wants_package, parsed) = (asked.package, wire::reveal(&asked));
-        let (request, mut reveal) =
-            parsed.map_err(|invalid| denied.clone().unwrap_or_else(|| invalid.into()))?;
-        reveal.user = self.storable_user(reveal.user)?;
+        let (request, reveal) = parsed.map_err(|invalid| denied.clone().unwrap_or_else(|| invalid.into()))?;
         if let Some(denied) = denied {
             self.record_denial(caller.clone(), request, Action::Reveal(reveal)).await;
             return Err(denied);
         }
         self.check_opens(caller, &reveal, wants_package).await?;
         let command = if hop == Hop::Escalated {
-            self.require_level(FeatureLevel::VERSION_0_3)?;
             caller.command(request, Grown::Added(AddedAction::Escalate(reveal.clone())))
         } else {
             caller.command(request, Action::Reveal(reveal.clone()))
@@ -426,7 +422,7 @@ impl Service {
         let Some(key) = self.sealed_key(granted.key_id).await? else {
             // Another node answered this very request and told this one, which lags behind and does not have
             // the key yet.
-            let absent = Refusal::NotFound(format!("no key {} is kept", granted.key_id));
+            let absent = Refusal::unknown_key(granted.key_id);
             return Err(error::degraded_reveal(absent, None, freshness.node));
         };
         let key = self.unless_refiled(Some(key), granted.knowledge.position.index)?;

@@ -4,7 +4,6 @@ use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::{Command, Escrow};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_values::ids::{RequestId, Role};
 use strongroom_values::sealed::{Fingerprint, Sealed};
@@ -116,8 +115,6 @@ async fn denials_by_role_are_audited_for_recover_and_approval() {
     let running = fixture.serve(1).await;
     let node = &running.node;
     until("the node leads", || node.leader_in_contact() == Some(1)).await;
-    let audits_denials = || lookup::feature_level(&node.view().unwrap()).unwrap() >= FeatureLevel::DESK;
-    until("the feature level is high enough", audits_denials).await;
     let before = lookup::heads(&node.view().unwrap()).unwrap().audit.sequence;
 
     let auditor = fixture.client("auditor", &[1]);

@@ -141,7 +141,7 @@ fn groups<'a>(settings: &'a OidcSettings, claims: &'a Value, role: Role) -> impl
 
 /// A name is never changed to fit: two people could end up with the same one.
 fn unusable(why: Invalid) -> OidcError {
-    OidcError::Name(format!("expected {}", why.expected))
+    OidcError::Name(why.problem())
 }
 
 /// The names in the claims that the administrator has chosen. A claim that is missing or no name is left out.

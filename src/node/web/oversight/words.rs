@@ -102,6 +102,7 @@ pub fn event(event: &Event, is_denied: bool) -> &'static str {
             AddedEvent::RequestDecided { granted: true, .. } => return "Approval given",
             AddedEvent::RequestDecided { .. } => return "Approval denied",
             AddedEvent::UsersImported { .. } => return "Users changed by an import",
+            AddedEvent::ClusterUpgraded { .. } => return "Cluster upgraded",
             AddedEvent::BlockLifted { .. } => return "Block lifted",
             AddedEvent::AccountSwitched { is_enabled: true, .. } => return "Account enabled",
             AddedEvent::AccountSwitched { .. } => return "Account disabled",

@@ -20,7 +20,7 @@ use super::roots::{Extension, root_params};
 use crate::tls::{CertificateFacts, TlsError, unix_now};
 
 /// Most CAs in one line of cross-certificates: the first, the current one, and five before it. With a node's own
-/// certificate and the CA that a backup carries, they fill a signed statement. Below feature level 13, no more are kept.
+/// certificate and the CA that a backup carries, they fill a signed statement. A CA without an extension keeps no more.
 pub const CLUSTER_AUTHORITIES_MAX: usize = 7;
 /// Most CAs that are kept. Each makes a handshake about 500 bytes longer.
 const KEPT_MAX: usize = 32;

@@ -37,7 +37,7 @@ const ENDPOINTS_MAX: usize = 8;
 /// How the common name of a root begins.
 const ROOT_NAME: &str = "Strongroom root";
 
-/// What a CA has from feature level 13 on. Nothing in it is secret from a node. It is stored as a protobuf message.
+/// What a CA has beside its keys. Nothing in it is secret from a node. It is stored as a protobuf message.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Extension {
     /// Grows whenever clients are to trust other certificates. It is 0 in a CA without an extension.
@@ -101,7 +101,7 @@ impl ClusterAuthority {
         Self::of_parts(keys, Extension::decode(extension).ok().filter(|extension| extension.version > 0)?)
     }
 
-    /// What must be stored beside the keys. While it is `None`, nodes of 0.2.0 can use this CA.
+    /// What must be stored beside the keys, if anything.
     pub fn extension(&self) -> Option<Vec<u8>> {
         self.version().map(|_| self.extension.encode_to_vec())
     }

@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock, Weak};
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 
-use crate::common::{ALL, TestCluster, steps, three_nodes};
+use crate::common::{TestCluster, three_nodes};
 
 /// The cluster of the tests that are running. The last of them stops it, because a static value is never dropped.
 async fn shared_cluster() -> Arc<TestCluster> {
@@ -22,7 +22,6 @@ async fn shared_cluster() -> Arc<TestCluster> {
         return test;
     }
     let test = Arc::new(OWNER.spawn(three_nodes()).await.expect("a cluster forms"));
-    steps::wait_for_feature_level(&test, &ALL).await;
     *running = Arc::downgrade(&test);
     test
 }

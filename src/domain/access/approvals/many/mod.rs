@@ -35,7 +35,7 @@ use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::KeySources;
 use crate::policy::document::Policy;
 use crate::policy::reason::check_reason;
-use crate::state::{Rows, RowsExt as _, StateError, features};
+use crate::state::{Rows, RowsExt as _, StateError};
 use crate::{access, keys, policy};
 
 /// Most computers that one command adds to a list.
@@ -173,15 +173,18 @@ impl AskMany {
         policy: &Policy,
         (by, source): (&Identity, &Source),
     ) -> Result<Result<(), Refusal>, StateError> {
-        let level = features::feature_level(rows)?;
-        let reason = check_reason(&self.reason).and_then(|reason| policy.reasons.admit_at(level, reason));
+        let reason = check_reason(&self.reason).and_then(|reason| policy.reasons.admit(reason));
         if let Err(refusal) = check_role(by).and(reason.map_err(Refusal::Invalid)) {
             return Ok(Err(refusal));
         }
         let members = source.members(rows)?;
         for machine in &self.machines {
             if !members.has(rows, machine)? {
-                return Ok(Err(Refusal::Denied("a machine of the list is not in your groups".to_owned())));
+                return Ok(Err(Refusal::Denied(
+                    "the list includes a computer that is not in your groups. Remove it, or ask a help desk \
+                     that serves all computers"
+                        .to_owned(),
+                )));
             }
         }
         Ok(Ok(()))
@@ -195,20 +198,27 @@ impl AskMany {
 pub fn check_role(by: &Identity) -> Result<(), Refusal> {
     match by.role {
         Role::HelpdeskAdvanced => Ok(()),
-        role => {
-            Err(Refusal::Denied(format!("role {role} may not reveal many keys: only helpdesk-advanced may")))
-        }
+        role => Err(Refusal::Denied(format!(
+            "the role {role} may not reveal many keys at once. Ask somebody who has the role \
+                 helpdesk-advanced"
+        ))),
     }
 }
 
 /// The refusal of a request that has ended, or is somebody else's.
 pub fn gone(id: RequestId) -> Refusal {
-    Refusal::NotFound(format!("you have no open request {id} for many keys: it may have ended, so ask again"))
+    Refusal::NotFound(format!(
+        "you have no open bulk request {id}. It may have expired or been denied: request the keys again"
+    ))
 }
 
 /// The refusal of a page whose keys have changed since they were chosen.
 pub fn changed() -> Refusal {
-    Refusal::Conflict("a key of this page has changed meanwhile: fetch the page again".to_owned())
+    Refusal::Conflict(
+        "one of the requested keys changed while the keys were being fetched. Try again to get the \
+         remaining keys"
+            .to_owned(),
+    )
 }
 
 /// How long a request can be granted and used, in milliseconds.
@@ -254,7 +264,11 @@ impl ManyRequest {
             return Ok(refused);
         }
         if !self.is_within(rows, &source.members(rows)?)? {
-            return Ok(Err(Refusal::Denied("it lists machines that are not in your groups".to_owned())));
+            return Ok(Err(Refusal::Denied(
+                "the request includes computers that are not in your groups. Ask an approver who serves all \
+                 computers"
+                    .to_owned(),
+            )));
         }
         second::check_credential(rows, source)
     }

@@ -32,10 +32,17 @@ impl Filter {
         [pattern, group, unit]: [&str; 3],
     ) -> Result<Self, Invalid> {
         if pattern.len() > UNIT_MAX_BYTES || is_of_people(pattern) || pattern.contains('/') {
-            return Err(Invalid::new("pattern", "the name of a machine, with * and ? as wildcards"));
+            return Err(Invalid::new(
+                "pattern",
+                "This is not a pattern for computer names. Write it as PC-0001 or PC-*, without an OU or a \
+                 user.",
+            ));
         }
         if unit.len() > UNIT_MAX_BYTES || is_of_people(unit) {
-            return Err(Invalid::new("unit", "an organisational unit, as DOMAIN/UNIT/UNIT"));
+            return Err(Invalid::new(
+                "unit",
+                "This is not an OU. Write it as a path, such as corp.example/Laptops/London.",
+            ));
         }
         let unit = if unit.is_empty() { String::new() } else { format!("{unit}/") };
         let given = [pattern, unit.as_str()].into_iter().filter(|text| !text.is_empty());

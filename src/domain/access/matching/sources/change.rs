@@ -15,7 +15,6 @@ use crate::access::records::witnesses::imports_supporting_id;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, UNRECORDED};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
-use crate::legacy;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -160,11 +159,10 @@ impl SourceLink {
         Ok(found)
     }
 
-    /// Whether `machine` has other Entra devices, and all are older than the row's device. Always false below level 14.
+    /// Whether `machine` has other Entra devices, and all are older than the row's device.
     fn is_newest_device_of(&self, rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
         let Some(device) = self.source.guid() else { return Ok(false) };
-        Ok(!legacy::OLD_DEVICES_STOP_RENAMES.holds(rows)?
-            && Candidate::read(rows, machine.clone())?.listings().is_newest(device))
+        Ok(Candidate::read(rows, machine.clone())?.listings().is_newest(device))
     }
 
     /// The change for a row that has both the source ID and the computer.

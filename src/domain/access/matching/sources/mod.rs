@@ -94,7 +94,7 @@ impl SourceLink {
     /// [`Invalid`] naming the field.
     pub fn check(&self) -> Result<(), Invalid> {
         if !(self.is_apart || self.source.is_source_id()) || self.label.machine.is_stand_in() {
-            return Err(Invalid::new("source_id", "it must be the id of a machine of Entra, Fleet or Jamf"));
+            return Err(Invalid::new("source_id", "the ID that Entra, Fleet or Jamf has for the computer"));
         }
         self.label.machine.check_is_one().and(self.label.check())
     }

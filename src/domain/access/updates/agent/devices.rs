@@ -15,7 +15,7 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::{Installation, host_of};
 use crate::keys::rotation::MachineKeyState;
 use crate::machines::reported::contact::is_contact_due;
-use crate::state::features::{FeatureLevel, FeatureLevelRecord, LevelFields};
+use crate::state::features::{FeatureLevelRecord, LevelFields};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -29,7 +29,7 @@ impl Computer {
     pub(crate) fn note_caller(&mut self, id: DeviceId, now: Timestamp) -> bool {
         let was_last = self.devices.last().is_some_and(|last| last.id == id);
         let is_known = self.note_known_caller(id);
-        if !is_known || self.is_level_12 {
+        if !is_known {
             return is_known;
         }
         // A replaced device calls again. It may be a stranger that took the name before the real computer called.
@@ -51,9 +51,6 @@ impl Computer {
         keys: &[MachineKeyState],
         now: Timestamp,
     ) -> Result<(), StateError> {
-        if self.is_level_12 {
-            return self.released.add_device_at_level_12(rows, (id, identity), keys, now);
-        }
         let (mut new, is_first) = self.first_call(rows, (id, identity), keys, now)?;
         let is_fleet = identity.role == Role::Importer;
         let has_certificate = !is_fleet && Namesakes::vouch_for(rows, identity, id)?;
@@ -97,7 +94,7 @@ impl Computer {
 
     /// Records the host name that `device` has reported.
     pub(crate) fn note_reported_name(&mut self, device: Option<DeviceId>, name: &str) {
-        if !self.is_level_12 && device.is_some() && !name.is_empty() {
+        if device.is_some() && !name.is_empty() {
             self.usage.entry(device).name = host_of(name);
         }
     }
@@ -116,10 +113,8 @@ impl Computer {
     /// Raises a device to a trust level at which it is authoritative, and stops withholding its keys.
     pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
         self.released.promote_device(id, standing);
-        if !self.is_level_12 {
-            self.release_keys_of(Some(id));
-            self.request_volume_check();
-        }
+        self.release_keys_of(Some(id));
+        self.request_volume_check();
     }
 
     /// Demotes the sole devices that `is_doubted` selects. A renamed computer is spared if another computer has taken
@@ -215,16 +210,16 @@ fn keys_stored_before_proofs(
     if identity.role == Role::Importer {
         escrowed().for_each(|key| remember_key(&mut proved, key.id));
     } else if let Some(enrolled) = enrolled.filter(|_| escrowed().next().is_some()) {
-        let (level, since): (FeatureLevelRecord, _) = (rows.required(ONLY_ROW)?, proofs_since(rows)?);
-        let is_earlier = |at| level.level < FeatureLevel::VERSION_0_2 || at < since;
+        let since = proofs_since(rows)?;
+
         let earlier =
-            escrowed().filter(|key| key.escrowed_at >= enrolled.enrolled_at && is_earlier(key.escrowed_at));
+            escrowed().filter(|key| key.escrowed_at >= enrolled.enrolled_at && key.escrowed_at < since);
         earlier.for_each(|key| remember_key(&mut proved, key.id));
     }
     Ok(proved)
 }
 
-/// Since when the cluster has recorded which device sent a key. Meaningless below feature level 12.
+/// Since when the cluster has recorded which device sent a key.
 pub(crate) fn proofs_since(rows: &dyn Rows) -> Result<Timestamp, StateError> {
     let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
     Ok(LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since))

@@ -15,7 +15,6 @@ use crate::access::records::usage::LockedKey;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::{MachineKeyState, keys_of};
 use crate::keys::sources::KeySources;
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::{MachineReport, VolumeReport};
 use crate::state::{Rows, StateError};
@@ -149,9 +148,7 @@ impl Computer {
             self.note_proof(id, key.id, false);
             // A stranger may have escrowed a made-up secret under this ID. If the stranger's device became this one's
             // predecessor, its users would get the drive's next keys.
-            if others.iter().all(|other| self.is_vouched_for(Some(*other)))
-                || legacy::LISTS_LINK_STRANGERS.holds(rows)?
-            {
+            if others.iter().all(|other| self.is_vouched_for(Some(*other))) {
                 self.take_over(id, &others, volume.kind == VolumeKind::Os, made_at(rows, key)?);
             }
         }

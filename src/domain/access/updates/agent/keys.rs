@@ -23,10 +23,6 @@ impl Computer {
         device: Option<DeviceId>,
         key: &KeyRecord,
     ) -> Result<(), StateError> {
-        if self.is_level_12 {
-            self.released.note_new_key_at_level_12(device, key);
-            return Ok(());
-        }
         self.request_volume_check();
         let Some(id) = device else {
             self.doubt_sole_devices(|_| key.kind.opens_volume());
@@ -97,9 +93,6 @@ impl Computer {
         key: &KeyRecord,
         keys: &[MachineKeyState],
     ) -> Result<(), StateError> {
-        if self.is_level_12 {
-            return self.released.note_resent_key_at_level_12(rows, device, key, keys);
-        }
         let copies = Vec::from_iter(keys.iter().filter(|stored| stored.key.fingerprint == key.fingerprint));
         let others = Vec::from_iter(
             self.senders(key.id).filter_map(|sender| sender.device).filter(|id| Some(*id) != device),

@@ -53,9 +53,6 @@ pub(crate) fn accounts_in(users: &[UserName]) -> Vec<&[UserName]> {
 impl Computer {
     /// Records the users that a call names. The cluster learns of them at the time `now`.
     pub(crate) fn note_users(&mut self, sign_in: ReportedSignIn<'_>, now: Timestamp) {
-        if self.is_level_12 {
-            return self.released.note_users_at_level_12(sign_in, now);
-        }
         if self.is_rejected(sign_in.device) {
             return;
         }

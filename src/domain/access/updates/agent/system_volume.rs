@@ -21,7 +21,6 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::updates::key_marks::ARCHIVED_KEYS_READ_MAX;
 use crate::keys::rotation::{MachineKeyState, archived_keys_of, keys_of};
 use crate::keys::{KeyRecord, lookup};
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::{MachineReport, VolumeReport};
 use crate::policy::{self, Domains};
@@ -127,8 +126,7 @@ impl MachineAccess {
         }
         if let Some(previous) = self.system_volume.as_ref().filter(|previous| previous.is_checked)
             && system.recovery_keys.as_ref().is_none_or(|keys| *keys == previous.keys)
-            && (previous.volume == system.volume
-                || (previous.volume.is_same(&system.volume) && !legacy::RIGHTS_BY_NAME.holds(rows)?))
+            && previous.volume.is_same(&system.volume)
         {
             return Ok(());
         }

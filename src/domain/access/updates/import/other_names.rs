@@ -42,7 +42,7 @@ impl Computer {
         rows: &dyn Rows,
         users: &[UserName],
     ) -> Result<Vec<UserName>, StateError> {
-        if self.is_level_12 || !self.credible_assignments().any(blocks_imports) {
+        if !self.credible_assignments().any(blocks_imports) {
             return Ok(users.to_vec());
         }
         let name_to_use = |user: &UserName| {

@@ -113,24 +113,19 @@ impl MachineAccess {
     }
 
     /// The changes of owner that the assignments or the statements show.
-    pub(crate) fn all_changes_of_owner(&self) -> Vec<OwnerChange> {
+    pub(crate) fn changes_of_owner(&self) -> Vec<OwnerChange> {
         [self.changes_in_assignments(), self.changes_only_in_statements()].concat()
     }
 }
 
 impl Computer {
-    /// The changes of owner that count at the current feature level.
-    pub(crate) fn changes_of_owner(&self) -> Vec<OwnerChange> {
-        if self.is_level_12 { self.changes_in_assignments() } else { self.all_changes_of_owner() }
-    }
-
     /// Recomputes which keys the imports close, after an undo or a correction.
     pub(crate) fn recompute_closed_keys(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         let (was_closed, mut past_changes) = (self.closed_ids(), BTreeSet::new());
         self.closed_keys.retain(|closed| !closed.by_import);
         // A later row may have moved or hidden a change of owner. That change still keeps closed keys closed, but does
         // not close a key that a report has reopened.
-        self.replayed(|so_far| past_changes.extend(so_far.all_changes_of_owner()));
+        self.replayed(|so_far| past_changes.extend(so_far.changes_of_owner()));
         self.close_keys_at(rows, &Vec::from_iter(past_changes))?;
         self.closed_keys.retain(|closed| was_closed.contains(&closed.key_id));
         let changes = self.changes_of_owner();

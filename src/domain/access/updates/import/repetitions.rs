@@ -13,7 +13,7 @@ use crate::access::records::undos::is_in_effect;
 use crate::keys::sources::UNRECORDED;
 use crate::state::{Rows, StateError};
 
-/// Most stored copies of one statement: the first, and the newest ones. From feature level 13 on, the copy that last
+/// Most stored copies of one statement: the first, and the newest ones. The copy that last
 /// gave the computer back to its users is stored in addition.
 const COPIES_MAX: usize = 3;
 /// Most dropped copies whose imports are remembered. If those imports are undone too, the computer has no imported user
@@ -81,12 +81,9 @@ impl ImportStatement {
 impl Computer {
     /// Makes room for `new` by dropping one of the stored statements that say the same.
     pub(super) fn drop_repetition(&mut self, new: &ImportStatement) {
-        let is_same = |old: &ImportStatement| {
-            if self.is_level_12 { old.says_the_same(new) } else { old.is_copy_of(new) }
-        };
+        let is_same = |old: &ImportStatement| old.is_copy_of(new);
         let copies = Vec::from_iter((0..self.imports.len()).filter(|place| is_same(&self.imports[*place])));
-        let last_return =
-            (!self.is_level_12 && copies.len() >= COPIES_MAX).then(|| self.last_return(new)).flatten();
+        let last_return = (copies.len() >= COPIES_MAX).then(|| self.last_return(new)).flatten();
         let mut spare = copies.iter().skip(1).take((copies.len() + 1).saturating_sub(COPIES_MAX));
         let Some(place) = spare.find(|place| Some(**place) != last_return) else { return };
         let (statements, repetitions) = (&mut self.released.imports, &mut self.usage.repetitions);
@@ -95,7 +92,7 @@ impl Computer {
         let is_of_newest_key = !new.users.is_empty()
             && new.made_at.is_some()
             && dated_users(statements).all(|(at, _)| Some(at) <= new.made_at);
-        if self.is_level_12 || !(is_of_newest_key || statements.iter().any(|row| row.has_other_users(new))) {
+        if !(is_of_newest_key || statements.iter().any(|row| row.has_other_users(new))) {
             return;
         }
         repetitions.retain(|repetition| statements.iter().any(|old| old.is_copy_of(&repetition.statement)));

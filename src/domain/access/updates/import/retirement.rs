@@ -22,7 +22,6 @@ impl Computer {
 
     /// Records that an import began the current retirement.
     pub(crate) fn note_retired_by_import(&mut self) {
-        self.usage.retired_by_import_at =
-            self.life.retirement().filter(|_| !self.is_level_12).map(|retirement| retirement.since);
+        self.usage.retired_by_import_at = self.life.retirement().map(|retirement| retirement.since);
     }
 }

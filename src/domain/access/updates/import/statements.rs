@@ -16,7 +16,7 @@ use crate::keys::sources::UNRECORDED;
 const STATEMENTS_MAX: usize = 32;
 
 impl ImportStatement {
-    fn as_row<'a>(&'a self, earlier: Option<&'a [Self]>) -> ImportedUsers<'a> {
+    fn as_row<'a>(&'a self, earlier: &'a [Self]) -> ImportedUsers<'a> {
         let Self { import: run, made_at, has_new_key, .. } = *self;
         ImportedUsers { users: &self.users, run, made_at, has_new_key, earlier }
     }
@@ -51,7 +51,7 @@ impl Computer {
         let replays = new.overrules && !new.users.is_empty();
         if !replays {
             let statements = std::mem::take(&mut self.imports);
-            let earlier = (!self.is_level_12).then(|| in_effect(&statements));
+            let earlier = in_effect(&statements);
             self.apply_import_row(new.as_row(earlier), new.at);
             self.imports = statements;
         }
@@ -72,7 +72,7 @@ impl Computer {
     /// closed keys](Self::recompute_closed_keys).
     pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
         let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty())
-            || (!self.is_level_12 && self.has_user_of(import));
+            || self.has_user_of(import);
         self.imports.retain(|old| old.import != import);
         if had_users {
             self.replay_imports(now);
@@ -108,15 +108,14 @@ impl Computer {
     }
 
     /// Builds the assignments that the statements alone would make. `inspect` is called with the result after each
-    /// statement. From feature level 13 on, that result also has the statements so far.
+    /// statement. That result also has the statements so far.
     pub(crate) fn replayed(&self, mut inspect: impl FnMut(&MachineAccess)) -> MachineAccess {
         let mut replayed =
             MachineAccess { new_volume_at: self.new_volume_at, ..MachineAccess::none(self.machine.clone()) };
         let statements = in_effect(&self.imports);
         for (place, statement) in statements.iter().enumerate() {
-            let earlier = (!self.is_level_12).then(|| &statements[..place]);
-            replayed.apply_import_row(statement.as_row(earlier), statement.at);
-            replayed.imports.extend(earlier.map(|_| statement.clone()));
+            replayed.apply_import_row(statement.as_row(&statements[..place]), statement.at);
+            replayed.imports.push(statement.clone());
             inspect(&replayed);
         }
         replayed
@@ -130,7 +129,7 @@ impl Computer {
             new.end = self.inherited_end(new);
         }
         let removed = self.assignments.iter().filter(|old| old.source.is_import() && old.is_removed());
-        for old in removed.filter(|_| !self.is_level_12) {
+        for old in removed {
             if let Some(new) = replayed.assignments.iter_mut().rfind(|new| new.user == old.user) {
                 (new.end, new.is_still_named) = (old.end, true);
             }

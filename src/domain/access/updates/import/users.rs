@@ -18,14 +18,14 @@ pub(super) struct ImportedUsers<'a> {
     pub made_at: Option<Timestamp>,
     /// Whether the row has a key that was not escrowed before, and so does not merely repeat an earlier row.
     pub has_new_key: bool,
-    /// The rows that came before this one. `None` up to feature level 12.
-    pub earlier: Option<&'a [ImportStatement]>,
+    /// The rows that came before this one.
+    pub earlier: &'a [ImportStatement],
 }
 
 impl ImportedUsers<'_> {
     /// The earlier rows that name users, the last one first.
     fn earlier(&self) -> impl Iterator<Item = &ImportStatement> {
-        self.earlier.unwrap_or_default().iter().rev().filter(|row| !row.users.is_empty())
+        self.earlier.iter().rev().filter(|row| !row.users.is_empty())
     }
 
     /// Whether `old` comes from a row with an older key than this row's. Rows before the last undated one are ignored,
@@ -51,9 +51,9 @@ impl MachineAccess {
     /// with the newer key wins, in whichever order they are imported.
     pub(super) fn apply_import_row(&mut self, row: ImportedUsers<'_>, now: Timestamp) {
         let ImportedUsers { users, run, made_at, .. } = row;
-        // From feature level 13 on, a row without a removed user does not lift the removal, because another source may
+        // A row without a removed user does not lift the removal, because another source may
         // still name that user.
-        let competes = |old: &Assignment| old.is_still_named && (row.earlier.is_none() || !old.is_removed());
+        let competes = |old: &Assignment| old.is_still_named && !old.is_removed();
         let dated = self.assignments.iter().filter(|old| competes(old) && old.is_dated());
         let newest = dated.map(|old| old.last).chain(row.earlier().filter_map(|row| row.made_at)).max();
         let is_outdated = made_at.is_some() && newest > made_at;
@@ -67,8 +67,8 @@ impl MachineAccess {
                 old.end.get_or_insert((now, EndCause::NewerImport));
             }
         }
-        let forgotten = row.earlier.map(|_| UserName::forgotten());
-        for user in users.iter().filter(|user| Some(*user) != forgotten.as_ref()) {
+        let forgotten = UserName::forgotten();
+        for user in users.iter().filter(|user| **user != forgotten) {
             self.import_user(user, row, is_outdated, now);
         }
     }
@@ -94,7 +94,7 @@ impl MachineAccess {
             .rfind(|old| old.user == *user && old.source.is_import() && !old.is_undone())
         {
             if is_outdated {
-                if old.is_dated() || row.earlier.is_none() {
+                if old.is_dated() {
                     old.first = old.first.min(seen);
                 }
                 return;

@@ -12,7 +12,7 @@ impl Computer {
     pub(crate) fn forget(&mut self, names: &[UserName]) {
         let others = self.assignments_of_same_accounts(|old| names.contains(&old.user));
         self.released.assignments.retain(|old| !others.contains(old) || names.contains(&old.user));
-        self.released.forget(names, self.is_level_12);
+        self.released.forget(names);
         self.usage.forget(names);
     }
 }
@@ -34,7 +34,7 @@ impl Usage {
 impl MachineAccess {
     /// Removes every trace of the person with these `names`. Only the first and last known times at which they had the
     /// computer stay, without a name.
-    pub(crate) fn forget(&mut self, names: &[UserName], is_level_12: bool) {
+    pub(crate) fn forget(&mut self, names: &[UserName]) {
         let assigned = self.assignments.iter().filter(|old| names.contains(&old.user) && !old.is_undone());
         let dated =
             dated_users(&self.imports).filter(|(_, users)| users.iter().any(|user| names.contains(user)));
@@ -42,7 +42,7 @@ impl MachineAccess {
         // be undone.
         let times: Vec<_> = assigned.map(|old| old.first).chain(dated.map(|(at, _)| at)).collect();
         self.assignments.retain(|old| !names.contains(&old.user));
-        self.forget_statements(names, is_level_12);
+        self.forget_statements(names);
         for at in times.iter().min().into_iter().chain(times.iter().max()) {
             let placeholder = ImportStatement::without_users(FORGOTTEN, Timestamp(0), Some(*at));
             if !self.imports.contains(&placeholder) {
@@ -52,23 +52,17 @@ impl MachineAccess {
         self.bound_statements();
     }
 
-    fn forget_statements(&mut self, names: &[UserName], is_level_12: bool) {
-        let last = self.imports.iter().rfind(|row| row.users.iter().any(|user| names.contains(user)));
-        let Some(last) = last.map(|last| last.import) else { return };
+    fn forget_statements(&mut self, names: &[UserName]) {
+        if !self.imports.iter().any(|row| row.users.iter().any(|user| names.contains(user))) {
+            return;
+        }
         // The statements will no longer show the change of owner that closed these keys, so close them permanently.
         for closed in &mut self.closed_keys {
             (closed.at, closed.by_import) = (Timestamp(0), false);
         }
         // A placeholder name stays, so that neither a replay nor a row with an older key brings back the users whom the
         // person had replaced.
-        if !is_level_12 {
-            let users = self.imports.iter_mut().flat_map(|row| &mut row.users);
-            return users.filter(|user| names.contains(user)).for_each(|user| *user = UserName::forgotten());
-        }
-        let mut is_earlier = true;
-        for statement in &mut self.imports {
-            is_earlier &= statement.import != last;
-            statement.users.retain(|user| !is_earlier && !names.contains(user));
-        }
+        let users = self.imports.iter_mut().flat_map(|row| &mut row.users);
+        users.filter(|user| names.contains(user)).for_each(|user| *user = UserName::forgotten());
     }
 }

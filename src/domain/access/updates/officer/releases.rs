@@ -32,7 +32,7 @@ impl Computer {
 
     /// Ends the assignments of leavers that came back before the cluster knew of the release. `is_selected` is given
     /// each assignment and the time of its name's release. Returns whether any assignment has ended.
-    pub(crate) fn end_overlooked_leavers(
+    pub fn end_overlooked_leavers(
         &mut self,
         rows: &dyn Rows,
         is_selected: impl Fn(&Self, &Assignment, Timestamp) -> bool,
@@ -67,7 +67,7 @@ impl Computer {
         before: &[Assignment],
         now: Timestamp,
     ) -> Result<(), StateError> {
-        if self.is_level_12 || (before.is_empty() && self.usage.lost_users.is_empty()) {
+        if before.is_empty() && self.usage.lost_users.is_empty() {
             return Ok(());
         }
         let mut suspects = Vec::new();

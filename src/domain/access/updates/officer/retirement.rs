@@ -20,10 +20,7 @@ impl MachineAccess {
 impl Computer {
     /// After a reactivation, ends the restored assignments that an import or a revocation would have ended during the
     /// retirement. Returns whether there were any.
-    pub(crate) fn catch_up_on_retirement(&mut self, now: Timestamp) -> bool {
-        if self.is_level_12 {
-            return false;
-        }
+    pub fn catch_up_on_retirement(&mut self, now: Timestamp) -> bool {
         let since = self.life.retirements.last().map(|last| last.since);
         let is_revoked = |assignment: &&Assignment| {
             let installation = assignment.source.device().and_then(|id| self.usage.of(Some(id)));

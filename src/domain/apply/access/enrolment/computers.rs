@@ -6,14 +6,13 @@ use strongroom_values::certificates::{CERTIFICATE_NAME_MAX_BYTES, ComputerCertif
 use strongroom_values::ids::{EnrolmentKeyId, Invalid, MachineId, Role};
 use strongroom_values::refusal::Refusal;
 
-use super::{REVOKED_PAIR, level_12, namesakes, store};
+use super::{REVOKED_PAIR, namesakes, store};
 use crate::access::credentials::enrolment::{DeviceRecord, UsedCertificates, is_enrolled};
 use crate::access::names::{domain_of, is_same_domain, resolve};
 use crate::apply::access::denials;
 use crate::apply::compliance::agents;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
-use crate::legacy;
 use crate::reports::lookup;
 use crate::state::StateExt as _;
 
@@ -27,16 +26,22 @@ pub(crate) fn enrol(
 ) -> Result<(), ApplyError> {
     let (machine, by) = (&certificate.machine, context.by());
     if by.role != Role::Agent || by.name != machine.as_str() || machine.parts().1.is_empty() {
-        return Err(Invalid::new("machine", "the caller's own name, with its domain").into());
+        return Err(Invalid::new(
+            "machine",
+            "A computer can enrol only under the name in its certificate, including the domain. Check that \
+             the certificate has the computer's full DNS name, such as PC-1.corp.example.",
+        )
+        .into());
     }
     if certificate.name.len() > CERTIFICATE_NAME_MAX_BYTES {
-        return Err(Invalid::new("certificate", format!("at most {CERTIFICATE_NAME_MAX_BYTES} bytes")).into());
+        return Err(Invalid::new(
+            "certificate",
+            format!("The value is too long. Shorten it to at most {CERTIFICATE_NAME_MAX_BYTES} bytes."),
+        )
+        .into());
     }
     if is_enrolled(context.state, machine, public_key)? {
         return Ok(());
-    }
-    if legacy::RIGHTS_BY_NAME.holds(context.state)? {
-        return level_12::enrol_computer(context, certificate, public_key);
     }
     let (former, possible_duplicate) = former_devices(context, machine)?;
     let used = UsedCertificates::read(context.state, machine)?.with(certificate);
@@ -97,7 +102,7 @@ pub(super) fn is_older(certificate: &ComputerCertificate, device: &DeviceRecord)
 
 /// The devices that have already enrolled as the computer `machine`. Also returns the name of a device that may be the
 /// same computer, but is not known to be in the same domain.
-pub(super) fn former_devices(
+fn former_devices(
     context: &ApplyContext<'_>,
     machine: &MachineId,
 ) -> Result<(Vec<DeviceRecord>, Option<MachineId>), ApplyError> {

@@ -2,8 +2,6 @@
 //! the reasons for the rules.
 
 pub(in crate::apply) mod computers;
-mod level_11;
-mod level_12;
 
 use data_encoding::HEXLOWER;
 use strongroom_values::certificates::PublicKeyHash;
@@ -22,17 +20,17 @@ use crate::apply::compliance::agents;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
 
-const REVOKED_PAIR: &str = "this key pair was revoked: delete it and its certificate, and enrol again";
+const REVOKED_PAIR: &str = "this agent's enrolment was revoked. Delete its private key and certificate (on \
+    Linux, client.key and client.crt in /var/lib/strongroom-agent), and enrol it again";
 
 pub(crate) fn apply(context: &mut ApplyContext<'_>, action: &EnrolmentAction) -> Result<Reply, ApplyError> {
     if !matches!(action, EnrolmentAction::Enrol { .. } | EnrolmentAction::EnrolComputer { .. }) {
-        context.check_role(Operation::ManageEnrolment, "may not manage enrolment")?;
+        context.check_role(Operation::ManageEnrolment, "manage enrolment")?;
     }
     match action {
         EnrolmentAction::CreateKey { id, scope, devices, days } => {
@@ -68,7 +66,7 @@ fn create_key(
         return if is_retry {
             Ok(())
         } else {
-            Err(Refusal::Conflict(format!("enrolment key {id} exists already")).into())
+            Err(Refusal::Conflict(format!("enrolment key {id} already exists. Create another one")).into())
         };
     }
     let expires_at = Timestamp(context.at.0.saturating_add(u64::from(days) * DAY_MS));
@@ -112,16 +110,20 @@ pub(crate) fn revoke_key(
 /// Revokes every device that has enrolled as `machine`. Refuses if the only unrevoked devices are enrolled under
 /// another form of the name, because the revocation would otherwise seem to succeed while they keep their access.
 fn revoke(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), ApplyError> {
-    if legacy::RIGHTS_BY_NAME.holds(context.state)? {
-        return level_12::revoke(context, machine);
-    }
     let mut active_devices = namesakes(context, machine)?;
     active_devices.retain(|other| !other.is_revoked);
     let named = DeviceRecord::all_named(context.state, machine)?;
     if named.iter().all(|device| device.is_revoked) && (named.is_empty() || !active_devices.is_empty()) {
-        let advice =
-            active_devices.first().map(|other| format!("; one is as {}", other.machine)).unwrap_or_default();
-        return Err(Refusal::NotFound(format!("no device is enrolled as {machine}{advice}")).into());
+        let why = match active_devices.first() {
+            Some(other) => format!(
+                "no agent is enrolled as {machine}, but one is enrolled as {}. Use that name if you mean it",
+                other.machine
+            ),
+            None => format!(
+                "no agent is enrolled as {machine}. Check the name with `strongroom enrolment devices`"
+            ),
+        };
+        return Err(Refusal::NotFound(why).into());
     }
     // An earlier installation may have enrolled under another form of the name.
     let resolved_id = resolve(context.state, machine, "")?.id();
@@ -161,10 +163,6 @@ pub(crate) fn store(
     device: DeviceRecord,
     is_vouched_for: bool,
 ) -> Result<(), StateError> {
-    if legacy::RIGHTS_BY_NAME.holds(context.state)? {
-        context.state.put(&device);
-        return Ok(());
-    }
     device.store(context.state, is_vouched_for)
 }
 
@@ -181,9 +179,6 @@ fn enrol(
     machine: &MachineId,
     public_key: &PublicKeyHash,
 ) -> Result<(), ApplyError> {
-    if legacy::RIGHTS_BY_NAME.holds(context.state)? {
-        return level_12::enrol(context, id, machine, public_key);
-    }
     if is_enrolled(context.state, machine, public_key)? {
         return Ok(());
     }
@@ -247,14 +242,21 @@ fn denial_reason(
 ) -> Result<Option<String>, ApplyError> {
     let same_name_devices = namesakes(context, machine)?;
     if let Some(end) = key.end(context.at) {
-        return Ok(Some(format!("the enrolment key is {end}")));
+        return Ok(Some(format!(
+            "the enrolment key is {end}. An officer can create a new one with `strongroom enrolment create`"
+        )));
     }
     if same_name_devices.iter().any(|other| other.is_revoked && other.public_key == *public_key) {
         return Ok(Some(REVOKED_PAIR.to_owned()));
     }
     Ok(match &key.scope {
         EnrolmentScope::Machine(only) => (DeviceRecord::row_key(only) != DeviceRecord::row_key(machine))
-            .then(|| format!("the enrolment key is for {only}, not for {machine}")),
+            .then(|| {
+                format!(
+                    "this enrolment key is only valid for the computer {only}, not for {machine}. Ask an \
+                 officer for another key"
+                )
+            }),
         EnrolmentScope::KnownMachines => None,
         EnrolmentScope::NewMachines => {
             let mut is_known = !matches!(resolve(context.state, machine, "")?, NamedMachine::New(_));
@@ -264,8 +266,9 @@ fn denial_reason(
             }
             is_known.then(|| {
                 format!(
-                    "the cluster knows a machine {machine} already, and this enrolment key is only for new ones: an officer \
-                     makes one for all with `strongroom enrolment create --known-machines`"
+                    "computer {machine} is already known, and this enrolment key is only for new computers. \
+                     An officer can create a key for both with `strongroom enrolment create \
+                     --known-machines`"
                 )
             })
         }
@@ -297,7 +300,8 @@ fn same_name_devices_by_host(
         |device: &DeviceRecord| DeviceRecord::row_key(&device.machine) == DeviceRecord::row_key(machine);
     if devices.len() >= limit && !devices.iter().any(is_same_row) {
         return Err(Refusal::Conflict(format!(
-            "{limit} devices have the host name of {machine}, which is the most"
+            "{limit} enrolled devices already share the host name of {machine}, which is the limit. Give \
+             this computer a unique name"
         ))
         .into());
     }
@@ -320,8 +324,9 @@ fn find_enrolment_key(
     context: &ApplyContext<'_>,
     id: EnrolmentKeyId,
 ) -> Result<EnrolmentKeyRecord, ApplyError> {
-    Ok(context
-        .state
-        .row(id.0.as_bytes())?
-        .ok_or_else(|| Refusal::NotFound(format!("there is no enrolment key {id}")))?)
+    Ok(context.state.row(id.0.as_bytes())?.ok_or_else(|| {
+        Refusal::NotFound(format!(
+            "there is no enrolment key with the ID {id}. `strongroom enrolment list` shows the IDs"
+        ))
+    })?)
 }

@@ -129,7 +129,7 @@ pub(super) fn classify_by_id(holder: &KeyRecord, escrow: &Escrow) -> Option<Case
 /// Finds the computer's key that the escrow repeats under another id. If several keys match, the oldest is chosen, so
 /// that a retry gets the same reply whatever was stored meanwhile. Retired keys, such as one whose derived id was
 /// replaced, come last.
-pub(super) fn find_same_key(
+fn find_same_key(
     context: &ApplyContext<'_>,
     keys: &[MachineKey],
     escrow: &Escrow,
@@ -165,7 +165,12 @@ pub(super) fn sealed_with_old_key(
     }
     if versions.any(|version| version > current) {
         // This data key does not exist, so nobody could open the secret.
-        return Err(Invalid::new("sealed", format!("sealed with data key {current} at the most")).into());
+        return Err(Invalid::new(
+            "sealed",
+            "The node used an encryption key that the cluster does not have yet, so the recovery key was \
+             not stored. Try again.",
+        )
+        .into());
     }
     Ok(Some(Reply::OldDataKey { current }))
 }

@@ -35,7 +35,6 @@ use crate::command::{Escrow, Reply};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::{first_keys_of, recent_keys_of};
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
-use crate::legacy;
 use crate::reports::lookup;
 use crate::salvage::Subject;
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -175,13 +174,7 @@ pub(super) fn classify_copy(
         Renaming::Now if may_be_renamed => CopyCase::RenamesMachine,
         // A second copy would add nothing, and a refusal would fail a nightly import for as long as its source has the
         // key.
-        _ if is_repeated
-            && copy.id == escrow.key_id
-            && !offer.notes.overrules
-            && !legacy::KEYS_ELSEWHERE_CONFLICT.holds(context.state)? =>
-        {
-            CopyCase::Elsewhere
-        }
+        _ if is_repeated && copy.id == escrow.key_id && !offer.notes.overrules => CopyCase::Elsewhere,
         _ if !may_overrule(context, offer, copy)? => CopyCase::Stays,
         _ if copy.id == escrow.key_id => CopyCase::Moves,
         _ => CopyCase::Overruled(import),

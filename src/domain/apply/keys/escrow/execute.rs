@@ -21,7 +21,6 @@ use crate::command::{Escrow, Escrowed, Reply};
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
@@ -54,9 +53,11 @@ pub(super) fn execute(
             }
         },
         Case::Contradicts(holder) => conflict(context, &holder, offer),
-        Case::Purged => {
-            Err(Refusal::NotFound("this secret was purged, so no import brings it back".to_owned()).into())
-        }
+        Case::Purged => Err(Refusal::NotFound(
+            "this key was purged, and cannot be imported again. Remove it from the source of the import"
+                .to_owned(),
+        )
+        .into()),
     }
 }
 
@@ -73,9 +74,9 @@ fn add_new(
     if let Some(reply) = sealed_with_old_key(context, escrow)? {
         return Ok(reply);
     }
-    let edit = Some(AccessEdit::of(context, &escrow.machine, machine.as_ref())?);
+    let edit = AccessEdit::of(context, &escrow.machine, machine.as_ref())?;
     if state == KeyState::Pending {
-        rotation::displace(context, &unarchived_keys(context, machine.as_ref())?, escrow, edit.as_ref())?;
+        rotation::displace(context, &unarchived_keys(context, machine.as_ref())?, escrow, &edit)?;
     }
     let key = store::write_new_key(context, machine, offer, edit)?;
     if escrow.key_id_given && state == KeyState::Active {
@@ -85,7 +86,7 @@ fn add_new(
 }
 
 /// The keys that an escrow is compared with. Empty for an unknown computer.
-pub(super) fn unarchived_keys(
+fn unarchived_keys(
     context: &ApplyContext<'_>,
     machine: Option<&MachineRecord>,
 ) -> Result<Vec<MachineKey>, StateError> {
@@ -94,7 +95,10 @@ pub(super) fn unarchived_keys(
 
 /// The refusal of a key for which the computer has no free slot.
 pub(crate) fn machine_is_full(machine: &MachineId) -> Refusal {
-    Refusal::Conflict(format!("machine {machine} has {KEYS_PER_MACHINE_MAX} keys, which is the most"))
+    Refusal::Conflict(format!(
+        "computer {machine} has {KEYS_PER_MACHINE_MAX} keys, which is the limit. This key was not stored. \
+         Look in the log of its agent or script for why it sends so many; it can continue the next day"
+    ))
 }
 
 /// Adds the key package or a better volume name to the `stored` key.
@@ -330,7 +334,7 @@ fn conflict(
     record_conflict(context, offer.escrow, refusal)
 }
 
-pub(super) fn record_conflict(
+fn record_conflict(
     context: &mut ApplyContext<'_>,
     escrow: &Escrow,
     refusal: Refusal,
@@ -344,7 +348,7 @@ pub(super) fn record_conflict(
 
 /// Lists the differing `fields` for a refusal. If there are none, a key package was sent for another name of the
 /// volume.
-pub(super) fn describe_fields(fields: &[&str]) -> String {
+fn describe_fields(fields: &[&str]) -> String {
     if fields.is_empty() { "volume".to_owned() } else { fields.join(", ") }
 }
 
@@ -367,15 +371,14 @@ fn refuse(
         holder.machine != escrow.machine && context.by().role != Role::Agent && !offer.is_of_device(context);
     let place = if may_name_machine { format!(", under {}", holder.machine) } else { String::new() };
     let outcome = match &stored_copy {
-        Some(stored_copy) => format!("this one is kept aside as {}", stored_copy.key_id),
-        None if is_visiting => "the disk counts as a visitor".to_owned(),
-        None => format!("this one is not kept, since {} has too many disputed keys", escrow.machine),
+        Some(stored_copy) => format!("The new one is stored as the conflicting key {}", stored_copy.key_id),
+        None if is_visiting => "The disk is treated as temporarily attached to this computer".to_owned(),
+        None => {
+            format!("The new one was not stored, because {} has too many conflicting keys", escrow.machine)
+        }
     };
     let command = match stored_copy {
         _ if disputes::is_elsewhere(holder, escrow) => format!("key move {id} --to {}", escrow.machine),
-        Some(stored_copy) if legacy::KEY_RESTORE.holds(context.state)? => {
-            format!("key restore {}", stored_copy.key_id)
-        }
         Some(stored_copy) => format!("key accept {}", stored_copy.key_id),
         None => format!("key withdraw {id}"),
     };
@@ -384,9 +387,10 @@ fn refuse(
     } else {
         ""
     };
+    let condition = if is_visiting { "If it has moved for good" } else { "If the new one is right" };
     Ok(Refusal::Conflict(format!(
-        "key {id} is already kept with another {differing}{place}; {outcome}. If this one is right, an officer runs \
-         `strongroom {command}`{import_hint}"
+        "a key with the ID {id} is already escrowed with a different {differing}{place}. {outcome}. {condition}, an \
+         officer runs `strongroom {command}`{import_hint}"
     )))
 }
 
@@ -410,9 +414,7 @@ fn store_as_disputed(
             let mut disputed = recent_keys_of(context.state, &escrow.machine)?;
             disputed.retain(|stored| stored.key.state == KeyState::Disputed);
             // Count only the caller's disputed keys, so that an impostor cannot use up the limit of the real device.
-            if let Some(device) = context.command.source.device()
-                && !legacy::SHARED_BOUND_OF_DISPUTES.holds(context.state)?
-            {
+            if let Some(device) = context.command.source.device() {
                 let access = access_of(context, &escrow.machine)?;
                 let sent_keys = access.device(device).map_or(&[][..], |device| &device.proved);
                 disputed.retain(|stored| sent_keys.contains(&stored.key.id));

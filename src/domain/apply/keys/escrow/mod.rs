@@ -14,7 +14,6 @@
 
 mod classify;
 mod disputes;
-mod earlier;
 mod execute;
 mod store;
 
@@ -34,7 +33,6 @@ use crate::apply::control::import_limit::ChangePermit;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::{Escrow, Reply};
 use crate::keys::KeyRecord;
-use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 
@@ -80,9 +78,6 @@ impl<'a> Offer<'a> {
 
 /// Stores a key.
 pub(crate) fn apply(context: &mut ApplyContext<'_>, offer: &Offer<'_>) -> Result<Reply, ApplyError> {
-    if legacy::NO_DISPUTES.holds(context.state)? {
-        return earlier::apply(context, offer);
-    }
     check(context, offer.escrow)?;
     let mut offer = Offer { domain: domain_by(context.by(), offer.domain), ..*offer };
     let mut allowances = Vec::new();
@@ -112,7 +107,12 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, offer: &Offer<'_>) -> Result
 /// Checks that the caller may escrow keys of this computer, and that the sizes are within bounds.
 fn check(context: &ApplyContext<'_>, escrow: &Escrow) -> Result<(), ApplyError> {
     if !speaks_for(context.state, context.by(), Operation::Escrow, &escrow.machine)? {
-        let why = format!("{} may not escrow keys of machine {}", context.by(), escrow.machine);
+        let why = format!(
+            "{} may not escrow keys of computer {}. An agent can act only for the computer that it is \
+             enrolled as: check the computer's name",
+            context.by(),
+            escrow.machine
+        );
         return Err(Refusal::Denied(why).into());
     }
     check_size("secret", &escrow.sealed)?;
@@ -127,5 +127,12 @@ pub(crate) fn check_size(field: &str, sealed: &Sealed) -> Result<(), Invalid> {
     if (1..=max).contains(&sealed.ciphertext.len()) {
         return Ok(());
     }
-    Err(Invalid::new(field, format!("1 to {max} bytes once sealed, not {}", sealed.ciphertext.len())))
+    Err(Invalid::new(
+        field,
+        format!(
+            "The key is empty or too large ({} bytes when encrypted; the limit is {max}), so it was not stored. \
+         Check that you sent only the recovery key.",
+            sealed.ciphertext.len()
+        ),
+    ))
 }

@@ -22,7 +22,7 @@ pub(super) fn write_new_key(
     context: &mut ApplyContext<'_>,
     machine: Option<MachineRecord>,
     offer: &Offer<'_>,
-    mut edit: Option<AccessEdit>,
+    mut edit: AccessEdit,
 ) -> Result<KeyRecord, StateError> {
     let (key, domain) = (record_of(context, offer), offer.domain);
     context.state.put_new(&key);
@@ -35,22 +35,21 @@ pub(super) fn write_new_key(
     if machine.is_none() && !domain.is_empty() {
         machine::note_domain(context, &key.machine, domain)?;
     }
-    if let Some(edit) = &mut edit {
-        // An imported key that is sent again with its real id is not a new secret, so it counts as a resent key.
-        if let Some(machine) = machine.as_ref().filter(|_| !edit.access.devices.is_empty())
-            && let Some(copy) = copies::unarchived_on(context, &key.machine, key.fingerprint)?
-                .iter()
-                .find(|row| row.key_id != key.id)
-        {
-            edit.note_resent_key(
-                context,
-                machine,
-                (&context.state.required(&copy.key_id.row_key())?, &key.volume),
-            )?;
-        }
-        edit.access.note_new_key(context.state, edit.device, &key)?;
-        edit.access.life.restart_purge_wait(context.at);
+
+    // An imported key that is sent again with its real id is not a new secret, so it counts as a resent key.
+    if let Some(machine) = machine.as_ref().filter(|_| !edit.access.devices.is_empty())
+        && let Some(copy) = copies::unarchived_on(context, &key.machine, key.fingerprint)?
+            .iter()
+            .find(|row| row.key_id != key.id)
+    {
+        edit.note_resent_key(
+            context,
+            machine,
+            (&context.state.required(&copy.key_id.row_key())?, &key.volume),
+        )?;
     }
+    edit.access.note_new_key(context.state, edit.device, &key)?;
+    edit.access.life.restart_purge_wait(context.at);
     note_machine(context, machine, &key, (offer, true), edit)?;
     Ok(key)
 }
@@ -66,7 +65,7 @@ pub(super) fn add(
     }
     let machine = lookup::machine(context.state, id)?;
     let edit = AccessEdit::of(context, id, machine.as_ref())?;
-    write_new_key(context, machine, offer, Some(edit)).map(Some)
+    write_new_key(context, machine, offer, edit).map(Some)
 }
 
 /// The record that the offer would get if it were stored now.
@@ -82,11 +81,8 @@ pub(super) fn already_escrowed(
 ) -> Result<Reply, StateError> {
     note_origin(context, stored.id, offer)?;
     let machine = context.state.required(&stored.machine.row_key())?;
-    let mut edit = AccessEdit::begin(context, &stored.machine, Some(&machine))?;
-    if let Some(edit) = edit
-        .as_mut()
-        .filter(|edit| !(offer.lacks_machine_for(stored) && edit.access.is_only_salvaged(stored.id)))
-    {
+    let mut edit = AccessEdit::of(context, &stored.machine, Some(&machine))?;
+    if !(offer.lacks_machine_for(stored) && edit.access.is_only_salvaged(stored.id)) {
         edit.note_resent_key(context, &machine, (stored, &offer.escrow.volume))?;
     }
     note_machine(context, Some(machine), stored, (offer, false), edit)?;
@@ -154,22 +150,18 @@ fn note_machine(
     stored_machine: Option<MachineRecord>,
     key: &KeyRecord,
     (offer, has_new_key): (&Offer<'_>, bool),
-    edit: Option<AccessEdit>,
+    mut edit: AccessEdit,
 ) -> Result<(), StateError> {
     let (id, users, now) = (&key.machine, offer.escrow.user.as_slice(), context.at);
-    let seen_users = users.iter().filter(|_| edit.is_none()).map(|user| (user.clone(), now)).collect();
+
     match (offer.import, &stored_machine) {
-        (Some(_), _) => machine::note_machine(context, stored_machine, id, seen_users)?,
-        (None, Some(_)) => machine::note_contact(
-            context,
-            stored_machine,
-            id,
-            seen_users,
-            lookup::last_report(context.state, id)?,
-        )?,
-        (None, None) => machine::note_contact(context, stored_machine, id, seen_users, None)?,
+        (Some(_), _) => machine::note_machine(context, stored_machine, id)?,
+        (None, Some(_)) => {
+            machine::note_contact(context, stored_machine, id, lookup::last_report(context.state, id)?)?
+        }
+        (None, None) => machine::note_contact(context, stored_machine, id, None)?,
     }
-    let Some(mut edit) = edit else { return Ok(()) };
+
     // A restore has lost a rename, purge or move that affects this key, so the row may be about another computer.
     if offer.import.is_some() && edit.access.usage.renames.unreviewed.contains(&key.id) {
         return edit.finish(context);

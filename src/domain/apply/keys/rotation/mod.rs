@@ -1,8 +1,6 @@
 //! Applies a device's confirmation that it uses a key, which retires older keys. [`rotation`](crate::keys::rotation)
 //! describes the whole procedure.
 
-pub(in crate::apply) mod earlier;
-
 use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::order::Order as _;
@@ -18,7 +16,6 @@ use crate::command::{ConfirmKey, Escrow, KeyConfirmed, Reply};
 use crate::keys::rotation::{MachineKeyState, PENDING_PER_VOLUME_MAX, key_of, keys_of};
 use crate::keys::sources::KeySources;
 use crate::keys::{KeyHistory, KeyRecord, MachineKey};
-use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::VolumeReport;
 use crate::policy::Operation;
@@ -28,7 +25,12 @@ use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 /// Confirms a key. A repeated confirmation changes nothing and is not audited, since no older key is left to retire.
 pub(crate) fn apply(context: &mut ApplyContext<'_>, confirm: &ConfirmKey) -> Result<Reply, ApplyError> {
     if !speaks_for(context.state, context.by(), Operation::Escrow, &confirm.machine)? {
-        let why = format!("{} may not confirm keys of machine {}", context.by(), confirm.machine);
+        let why = format!(
+            "{} may not confirm keys of computer {}. An agent can act only for the computer that it is \
+             enrolled as: check the computer's name",
+            context.by(),
+            confirm.machine
+        );
         return Err(Refusal::Denied(why).into());
     }
     if let Some(reply) = requests::answered(context)? {
@@ -37,14 +39,14 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, confirm: &ConfirmKey) -> Res
     if lookup::key(context.state, confirm.key_id)?
         .is_none_or(|key| key.machine != confirm.machine || key.state.is_disputed_or_withdrawn())
     {
-        let why = format!("no key {} of machine {} is kept", confirm.key_id, confirm.machine);
+        let why = format!(
+            "computer {} has no key with the ID {}. Check the ID, or escrow the key first",
+            confirm.machine, confirm.key_id
+        );
         return Err(Refusal::NotFound(why).into());
     }
     let (confirmed, machine) =
         (key_of(context.state, confirm.key_id)?, context.state.required(&confirm.machine.row_key())?);
-    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        return earlier::confirm_key(context, confirmed, machine);
-    }
     confirm_key(context, confirmed, machine)
 }
 
@@ -62,7 +64,8 @@ fn confirm_key(
     if must_prove(context, &edit, &confirmed.key)? {
         edit.finish(context)?;
         let why = format!(
-            "this device has not sent key {}, so its users do not get it: escrow it again, or rotate it to a new key",
+            "key {} was not escrowed by this agent, so the computer's users cannot get it. Escrow it again \
+             from that computer, or replace it by running `strongroom agent rotate` there",
             confirmed.key.id
         );
         return Err(Refusal::Conflict(why).into());
@@ -83,7 +86,7 @@ fn confirm_key(
     };
     let is_retirable = |key: &KeyRecord| may_confirm && may_retire(Some(&edit), key) && !must_stay(key);
     let mut keys = keys_of(context.state, &machine)?;
-    let replaced = replaced_keys(&confirmed, (&machine, &keys), (volume, is_same_volume), is_retirable);
+    let replaced = replaced_keys(&confirmed, (&machine, &keys), volume, is_retirable);
     retire(context, &mut keys, &replaced, confirmed.key.id);
     let is_new = was_unconfirmed || !replaced.is_empty();
     let reply = finish_confirmation(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
@@ -94,7 +97,7 @@ fn confirm_key(
 /// Whether the caller confirms a key whose secret it still has to send. The Linux agent stores no secrets, so there
 /// only a rotation gives the users a key.
 fn must_prove(context: &ApplyContext<'_>, edit: &AccessEdit, key: &KeyRecord) -> Result<bool, StateError> {
-    if edit.access.is_level_12 || may_retire(Some(edit), key) || edit.access.is_rejected(edit.device) {
+    if may_retire(Some(edit), key) || edit.access.is_rejected(edit.device) {
         return Ok(false);
     }
     // The secret that the caller has sent for this id may be stored as disputed.
@@ -120,7 +123,7 @@ fn finish_confirmation(
     }
     let rotation_owed_since = machine.rotation_owed_since;
     let last_report = lookup::last_report(context.state, &machine.id)?;
-    machine::note_contact(context, Some(machine), &confirmed.machine, Vec::new(), last_report)?;
+    machine::note_contact(context, Some(machine), &confirmed.machine, last_report)?;
     Ok(Reply::KeyConfirmed(KeyConfirmed {
         key_id: confirmed.id,
         state: confirmed.state,
@@ -164,15 +167,13 @@ fn audit_confirmation(
     context.state.put(machine);
 }
 
-/// Frees a slot for one more pending key with the volume and kind of `escrow`. `keys` are the computer's keys. `edit`
-/// is `None` only at [earlier feature levels](earlier).
+/// Frees a slot for one more pending key with the volume and kind of `escrow`. `keys` are the computer's keys.
 pub(crate) fn displace(
     context: &mut ApplyContext<'_>,
     keys: &[MachineKey],
     escrow: &Escrow,
-    edit: Option<&AccessEdit>,
+    edit: &AccessEdit,
 ) -> Result<(), StateError> {
-    let Some(edit) = edit else { return earlier::displace(context, keys, escrow) };
     let shares_limit = |key: &KeyRecord| {
         key.volume.is_same(&escrow.volume) && key.kind == escrow.kind && may_retire(Some(edit), key)
     };
@@ -220,8 +221,8 @@ pub(crate) fn note_disclosure(
 
 fn was_replaced_by(key_id: KeyId, newer: KeyId) -> Refusal {
     Refusal::Conflict(format!(
-        "key {key_id} was replaced by key {newer}, which its device confirmed; if the volume is opened by the old one \
-         again, rotate it to a new key"
+        "key {key_id} was replaced by key {newer}, and cannot become the current key again. If the old key \
+         still unlocks the volume, replace it by running `strongroom agent rotate` on that computer"
     ))
 }
 
@@ -266,14 +267,13 @@ pub(crate) fn retire_by_report(
     if edit.is_some_and(|edit| !edit.is_reporter()) {
         return Ok(machine);
     }
-    settle_by_volumes(context, machine, |key| may_retire(edit, key), is_same_volume)
+    settle_by_volumes(context, machine, |key| may_retire(edit, key))
 }
 
 fn settle_by_volumes(
     context: &mut ApplyContext<'_>,
     mut machine: MachineRecord,
     may_retire: impl Fn(&KeyRecord) -> bool,
-    is_same: fn(&VolumeId, &VolumeId) -> bool,
 ) -> Result<MachineRecord, StateError> {
     if machine.rotation_owed_since.is_none() {
         return Ok(machine);
@@ -299,7 +299,7 @@ fn settle_by_volumes(
         });
         let Some((index, newest)) = listed.max_by_key(|(_, stored)| stored.key.position) else { continue };
         let newest = newest.clone();
-        let replaced = replaced_keys(&newest, (&machine, &keys), (volume, is_same), is_gone);
+        let replaced = replaced_keys(&newest, (&machine, &keys), volume, is_gone);
         retire(context, &mut keys, &replaced, newest.key.id);
         if replaced.is_empty() {
             continue;
@@ -325,7 +325,7 @@ fn is_same_volume(one: &VolumeId, other: &VolumeId) -> bool {
 fn replaced_keys(
     confirmed: &MachineKeyState,
     (machine, keys): (&MachineRecord, &[MachineKeyState]),
-    (volume, is_same): (&VolumeId, fn(&VolumeId, &VolumeId) -> bool),
+    volume: &VolumeId,
     is_retirable: impl Fn(&KeyRecord) -> bool,
 ) -> Vec<KeyId> {
     let older = || keys.iter().filter(|other| confirmed.follows(other));
@@ -335,7 +335,7 @@ fn replaced_keys(
     let is_only_volume = !has_key_under_this_name
         && directory_volumes.next().is_some_and(|first| directory_volumes.all(|other| other.is_same(first)));
     let is_of_volume = |other: &MachineKeyState| {
-        is_same(&other.key.volume, volume)
+        is_same_volume(&other.key.volume, volume)
             || (other.key.volume.is_of_directory() && (other.owes_since(machine).is_some() || is_only_volume))
     };
     older()

@@ -194,7 +194,10 @@ impl MachineReport {
     /// [`Invalid`] with the path of the field that is wrong: `volumes[1].percent`.
     pub fn from_json(text: &str) -> Result<Self, Invalid> {
         if text.len() > DOCUMENT_MAX_BYTES {
-            return Err(Invalid::new(FIELD, format!("at most {DOCUMENT_MAX_BYTES} bytes")));
+            return Err(Invalid::new(
+                FIELD,
+                format!("The value is too long. Shorten it to at most {DOCUMENT_MAX_BYTES} bytes."),
+            ));
         }
         let report = json::read::<Self>("", FIELD, text).map_err(json::plain)?.checked()?;
         check_is_none("machine", report.machine.as_str())?;
@@ -243,7 +246,10 @@ impl MachineReport {
             volume.check(&format!("volumes[{index}]"), self.at)?;
             // Two entries for one volume could contradict each other.
             if self.volumes[..index].iter().any(|other| other.volume == volume.volume) {
-                return Err(Invalid::new(format!("volumes[{index}].volume"), "each volume once"));
+                return Err(Invalid::new(
+                    format!("volumes[{index}].volume"),
+                    "This volume is listed twice. Remove one entry.",
+                ));
             }
         }
         Ok(())
@@ -346,7 +352,10 @@ impl VolumeReport {
             return Err(Invalid::new(format!("{path}.percent"), "0 to 100"));
         }
         if self.seen_at.is_some_and(|seen| seen > reported_at) {
-            return Err(Invalid::new(format!("{path}.seen_at"), "no later than the report's own time, at"));
+            return Err(Invalid::new(
+                format!("{path}.seen_at"),
+                "This time is later than the report's own time in the field `at`. Correct one of the two.",
+            ));
         }
         Ok(())
     }

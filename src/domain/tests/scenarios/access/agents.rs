@@ -256,14 +256,3 @@ fn the_report_of_an_agent_is_bounded_and_has_no_key() {
     );
     assert_eq!(AgentReport::from_json(r#"{"newer": 1}"#), Ok(AgentReport::default()));
 }
-
-#[test]
-fn nothing_is_noted_below_the_feature_level() {
-    let (mut fleet, pc) = (Fleet::at_level(FeatureLevel::VERSION_0_2), named("PC-1"));
-    fleet.escrow(&pc, 1, None);
-    let reply = fleet.try_to_tell(&pc, fleet.document("PC-1", &[], &[1]), AgentReport::default());
-    assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
-    fleet.report(&pc, &[], &[1]);
-    fleet.recover(1);
-    assert_eq!(fleet.agent("PC-1"), None);
-}

@@ -253,38 +253,6 @@ fn a_device_with_many_users_pushes_nobody_else_out() {
 }
 
 #[test]
-fn the_users_of_an_older_release_become_assignments_with_their_times() {
-    let mut fleet = Fleet::at_level(FeatureLevel::BACKUPS);
-    let laptop = named("PC-1");
-    fleet.import("PC-1", &[(1, Some(r"CORP\cy"), None)]);
-    fleet.escrow(&laptop, 1, Some(BEN));
-    fleet.import("PC-2", &[(2, None, None)]);
-    fleet.import_users("PC-2", &[BEN]);
-    fleet.import("PC-3", &[(3, None, None)]);
-    let stranger = fleet.enrol(EnrolmentScope::KnownMachines, "PC-3", 1).unwrap();
-    fleet.escrow(&stranger_before_proofs(&stranger), 4, Some(THIEF));
-    fleet.wait(40);
-    fleet.report(&laptop, &[ADA], &[1]);
-    assert_eq!(
-        (fleet.gets(BEN), fleet.gets(THIEF)),
-        (vec![1, 2], vec![3, 4]),
-        "the rules wait for the feature level"
-    );
-    fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_2));
-    assert_eq!(fleet.assignments("PC-1"), ["cy import lapsed", "ben device lapsed", "ada device"]);
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.gets(THIEF)), (vec![1], vec![2], vec![4]));
-    fleet.rotate(&stranger, 5);
-    assert_eq!([3, 4].map(|number| fleet.state_of(number)), [KeyState::Active, KeyState::Retired]);
-    fleet.import_users("PC-2", &[ADA]);
-    assert_eq!(fleet.gets(BEN), NOTHING);
-}
-
-/// Below the feature level, nodes do not say which device calls.
-fn stranger_before_proofs(device: &Caller) -> Caller {
-    named(device.machine())
-}
-
-#[test]
 fn the_dates_of_keys_tell_their_owners_apart_although_a_list_without_dates_came_first() {
     for (listed, is_newest_first) in [(ADA, false), (ADA, true), (BEN, false), (BEN, true)] {
         let mut fleet = Fleet::new();
@@ -344,15 +312,10 @@ fn the_undone_row_of_a_removed_user_outdates_nobody() {
 }
 
 #[test]
-fn the_user_of_a_list_gets_no_key_of_an_earlier_owner_after_an_upgrade_or_a_merge() {
-    let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_2);
-    let rows = [(1, Some(BEN), Some(fleet.days_ago(90))), (2, Some(ADA), Some(fleet.days_ago(9)))];
-    fleet.import_users("PC-1", &[ADA]);
-    fleet.import("PC-1", &rows);
-    fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
-    assert_eq!(fleet.gets(ADA), [2]);
-
+fn the_user_of_a_list_gets_no_key_of_an_earlier_owner_after_a_merge() {
     let mut fleet = Fleet::new();
+    let rows = [(1, Some(BEN), Some(fleet.days_ago(90))), (2, Some(ADA), Some(fleet.days_ago(9)))];
+
     fleet.import("PC-2", &rows[..1]);
     fleet.import_users("PC-1", &[ADA]);
     fleet.import("PC-1", &rows[1..]);

@@ -125,9 +125,3 @@ fn a_certificate_whose_check_ins_were_rejected_does_not_enrol() {
     fleet.change(PC, MachineChange::RejectDevice(DeviceId::of(&[101; 32])));
     fleet.enrol_computer(PC, 1, 1).unwrap_err();
 }
-
-#[test]
-fn a_computer_certificate_needs_the_feature_level() {
-    let refusal = Fleet::at_level(FeatureLevel::BACKUPS).enrol_computer(PC, 1, 1).unwrap_err();
-    assert!(refusal.contains("feature level 12"), "{refusal}");
-}

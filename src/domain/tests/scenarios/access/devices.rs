@@ -1,8 +1,6 @@
 //! Devices that chose their own names.
 
 use strongroom_domain::access::records::devices::{DEVICES_MAX, TrustLevel};
-use strongroom_domain::state::StateExt as _;
-use strongroom_domain::state::features::FeatureLevelRecord;
 
 use super::*;
 
@@ -197,23 +195,6 @@ fn the_key_of_a_fleet_goes_to_the_users_of_imports_and_officers_unless_the_machi
     fleet.escrow(&named("C02X"), 3, None);
     fleet.run(&crypt, Action::Escrow(fleet.key("C02X", "", 4, None)));
     assert_eq!(fleet.gets(ADA), [1, 2, 3]);
-
-    let mut fleet = Fleet::at_level(FeatureLevel::REVOKED_USERS);
-    fleet.import("C02X", &[(1, Some(ADA), None)]);
-    fleet.run(&crypt, Action::Escrow(fleet.key("C02X", "", 2, None)));
-    fleet.replica.state.put(&FeatureLevelRecord { level: FeatureLevel::VERSION_0_2, raised_at: fleet.now });
-    fleet.run(&crypt, Action::Escrow(fleet.key("C02X", "", 3, None)));
-    assert_eq!(fleet.gets(ADA), [1, 2, 3]);
-}
-
-#[test]
-fn a_device_that_enrols_after_the_upgrade_does_not_take_over_the_users_of_an_earlier_report() {
-    let (mut fleet, laptop) = (Fleet::at_level(FeatureLevel::REVOKED_USERS), named("PC-1"));
-    fleet.escrow(&laptop, 1, None);
-    fleet.report(&laptop, &[ADA], &[1]);
-    fleet.replica.state.put(&FeatureLevelRecord { level: FeatureLevel::VERSION_0_2, raised_at: fleet.now });
-    fleet.enrol(EnrolmentScope::KnownMachines, "PC-1", 1).unwrap();
-    assert_eq!(fleet.gets(ADA), [1]);
 }
 
 #[test]

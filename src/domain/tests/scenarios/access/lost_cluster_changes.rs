@@ -198,10 +198,10 @@ fn the_log_is_due_a_day_after_an_erasure_and_the_next_one_does_not_postpone_that
 #[test]
 fn an_old_disk_brings_back_lost_reveals_and_no_expired_ones() {
     let history = |days: &[u64], expires: bool| {
-        let mut replica = TestReplica::new(FeatureLevel::SUPPORTED);
+        let mut replica = TestReplica::new();
         replica.keep_audit_for(30, 0);
         days.iter().for_each(|on| drop(replica.apply_at(Role::HelpdeskAdvanced, day(*on), reveal(1))));
-        assert!(!expires || replica.expire_on(50) == 6);
+        assert!(!expires || replica.expire_on(50) == 5);
         replica
     };
     let lost = |old: TestReplica, new: TestReplica| {

@@ -4,7 +4,7 @@ use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::salvage::Change;
 use strongroom_values::deposit::{Renaming, RowNotes};
 
-use super::lost_users::{LEVEL, salvaged};
+use super::lost_users::salvaged;
 use super::undone_releases::Step::*;
 use super::undone_releases::follow;
 use super::*;
@@ -52,7 +52,7 @@ fn a_new_computer_with_the_former_name_of_another_gets_none_of_its_endings() {
 
 #[test]
 fn neither_a_stranger_who_names_her_nor_a_rename_since_the_restore_hides_a_lost_removal() {
-    let mut fleet = salvaged(LEVEL, true, [&[List(0)], &[], &[], &[]]);
+    let mut fleet = salvaged(true, [&[List(0)], &[], &[], &[]]);
     let lost = fleet.losing(|fleet| {
         follow(fleet, &[Remove], false);
         fleet.escrow(&self_named("PC-1", 7), 2, Some(ADA));
@@ -77,7 +77,7 @@ fn a_lost_removal_holds_under_the_former_id_that_the_device_still_uses() {
 
 #[test]
 fn the_keys_of_a_record_that_was_merged_into_a_lost_machine_still_need_an_approval() {
-    let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
+    let mut fleet = salvaged(true, [&[]; 4]);
     fleet.import("PC-2", &[(2, None, None)]);
     fleet.correct(Correction::Lose { machine: id("PC-1"), reason: String::new(), at: None });
     let lost = fleet.losing(|fleet| {
@@ -119,13 +119,13 @@ fn an_ending_finds_its_computer_whenever_another_has_taken_over_the_name() {
 #[test]
 fn the_next_computer_with_a_name_that_a_lost_rename_has_freed_gets_no_key_of_the_last() {
     let rename = |fleet: &mut Fleet| fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") });
-    let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
+    let mut fleet = salvaged(true, [&[]; 4]);
     let lost = fleet.losing(rename);
     assert_eq!(fleet.merge(&lost), ["machine-renamed?", "keys-in-use"]);
     rename(&mut fleet);
     assert_eq!(fleet.merge(&lost), [""; 0]);
 
-    let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
+    let mut fleet = salvaged(true, [&[]; 4]);
     let lost = fleet.losing(|fleet| {
         rename(fleet);
         follow(fleet, &[List(1)], false);
@@ -143,7 +143,7 @@ fn two_computers_stay_apart_although_the_rename_that_has_freed_their_name_is_los
     let rename = |fleet: &mut Fleet| fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") });
     for (comes_first, user) in [true, false].into_iter().flat_map(|first| [(first, None), (first, Some(BEN))])
     {
-        let mut fleet = salvaged(LEVEL, true, [&[List(0)], &[], &[], &[]]);
+        let mut fleet = salvaged(true, [&[List(0)], &[], &[], &[]]);
         let first = fleet.losing(rename);
         let lost = fleet.losing(|fleet| drop(fleet.merge(&first)));
         if !comes_first {
@@ -171,7 +171,7 @@ fn one_computer_is_whole_again_once_an_officer_repeats_its_lost_rename_or_accept
         (Correction::Merge { machine: id("OLD"), into: id("PC-1") }, "PC-1", true),
         (Correction::RestoreKey { key_id: key_id(9) }, "PC-1", false),
     ] {
-        let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
+        let mut fleet = salvaged(true, [&[]; 4]);
         let lost =
             fleet.losing(|fleet| fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") }));
         fleet.merge(&lost);
@@ -189,7 +189,7 @@ fn one_computer_is_whole_again_once_an_officer_repeats_its_lost_rename_or_accept
 
 #[test]
 fn a_key_stays_away_although_the_namesake_that_it_has_moved_to_is_lost() {
-    let mut fleet = salvaged(LEVEL, true, [&[List(0)], &[], &[], &[]]);
+    let mut fleet = salvaged(true, [&[List(0)], &[], &[], &[]]);
     let mut lost =
         fleet.losing(|fleet| fleet.correct(Correction::MoveKey { key_id: key_id(9), to: id("PC-2") }));
     for own in &mut lost {
@@ -208,7 +208,7 @@ fn a_user_who_is_named_again_gets_the_key_of_her_next_computer_with_that_name() 
             true => fleet.import_users("PC-1", &[ADA]),
             false => fleet.change("PC-1", MachineChange::AddUser(user(ADA))),
         };
-        let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
+        let mut fleet = salvaged(true, [&[]; 4]);
         name_her(&mut fleet);
         let lost =
             fleet.losing(|fleet| fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") }));
@@ -227,7 +227,7 @@ fn a_user_who_is_named_again_gets_the_key_of_her_next_computer_with_that_name() 
 #[test]
 fn an_import_repeats_a_lost_rename_unless_a_namesake_has_come() {
     for has_namesake in [true, false] {
-        let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
+        let mut fleet = salvaged(true, [&[]; 4]);
         let lost =
             fleet.losing(|fleet| fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") }));
         fleet.merge(&lost);

@@ -7,34 +7,25 @@ use strongroom_domain::command::filing::Correction;
 use strongroom_domain::salvage::{CHANGE_MAX_BYTES, HandedOver};
 use strongroom_domain::state::growth::AddedRow as _;
 
-use super::releases::LEVELS;
 use super::undone_releases::Step::{self, *};
 use super::undone_releases::{UPN, beginning, check_stays_out, follow, steps};
 use super::*;
 
-pub(super) const LEVEL: FeatureLevel = FeatureLevel::SUPPORTED;
-
 /// A cluster after a story in four parts: up to the backup, the restore, the salvage, and the end. PC-1 gets key 9 before all
 /// of them if it `is_old`, and after them otherwise.
-pub(super) fn salvaged(level: FeatureLevel, is_old: bool, parts: [&[Step]; 4]) -> Fleet {
-    salvaged_twice(level, is_old, parts, 0)
+pub(super) fn salvaged(is_old: bool, parts: [&[Step]; 4]) -> Fleet {
+    salvaged_twice(is_old, parts, 0)
 }
 
 /// As [`salvaged`], but a first salvage right after the restore breaks off after `early` changes.
-fn salvaged_twice(
-    level: FeatureLevel,
-    is_old: bool,
-    [saved, lost, since, later]: [&[Step]; 4],
-    early: usize,
-) -> Fleet {
-    let mut fleet = Fleet::at_level(level);
+fn salvaged_twice(is_old: bool, [saved, lost, since, later]: [&[Step]; 4], early: usize) -> Fleet {
+    let mut fleet = Fleet::new();
     assert!(fleet.signs_in("leaver", &[ADA, UPN]));
     if is_old {
         fleet.import("PC-1", &[(9, None, None)]);
     }
     follow(&mut fleet, saved, false);
     let lost = fleet.losing(|fleet| follow(fleet, lost, false));
-    fleet.upgrade_in_steps();
     lost.chunks(1).take(early).for_each(|change| drop(fleet.merge(change)));
     follow(&mut fleet, since, false);
     if !lost.is_empty() {
@@ -73,7 +64,7 @@ fn a_leaver_stays_out_whichever_part_of_her_story_is_lost() {
     for parts in stories.into_iter().flat_map(every_cut) {
         for is_old in [true, false] {
             println!("{is_old} {parts:?}");
-            check_stays_out(salvaged(LEVEL, is_old, parts));
+            check_stays_out(salvaged(is_old, parts));
         }
     }
 }
@@ -92,7 +83,7 @@ fn a_lost_user_can_be_released_although_she_has_never_signed_in_and_the_salvage_
 fn the_successor_of_a_lost_leaver_gets_the_machine_by_a_sign_in_or_an_officer() {
     let [old, new] = ["S-1-5-21-1-2-3-1001", "S-1-5-21-1-2-3-1002"];
     for (sid, keys) in [(old, &[][..]), (new, &[9])] {
-        let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
+        let mut fleet = salvaged(true, [&[]; 4]);
         let lost = fleet.losing(|fleet| fleet.report(&named("PC-1"), &[old, ADA], &[9]));
         follow(&mut fleet, &[Release], false);
         fleet.report(&named("PC-1"), &[sid, ADA], &[9]);
@@ -105,24 +96,21 @@ fn the_successor_of_a_lost_leaver_gets_the_machine_by_a_sign_in_or_an_officer() 
         [&[][..], &[List(0), List(1), Release], &[SignIn], &[]],
         [&[], &[List(0), List(1), Release, SignIn], &[], &[SignIn]],
     ] {
-        assert_eq!(salvaged(LEVEL, true, parts).gets(ADA), [9]);
+        assert_eq!(salvaged(true, parts).gets(ADA), [9]);
     }
 }
 
 #[test]
 fn a_successor_in_the_lost_history_does_not_inherit_the_assignment_of_the_leaver() {
-    for level in LEVELS {
-        let mut fleet = Fleet::at_level(level);
-        follow(&mut fleet, &[Key(3)], false);
-        let lost = fleet.losing(|fleet| {
-            follow(fleet, &[Release, Key(4)], false);
-            fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
-            assert_eq!(fleet.gets(ADA), [4]);
-        });
-        fleet.upgrade_in_steps();
-        fleet.merge(&lost);
-        assert_eq!(fleet.gets(ADA), NOTHING);
-    }
+    let mut fleet = Fleet::new();
+    follow(&mut fleet, &[Key(3)], false);
+    let lost = fleet.losing(|fleet| {
+        follow(fleet, &[Release, Key(4)], false);
+        fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
+        assert_eq!(fleet.gets(ADA), [4]);
+    });
+    fleet.merge(&lost);
+    assert_eq!(fleet.gets(ADA), NOTHING);
 }
 
 #[test]
@@ -189,7 +177,7 @@ fn only_a_list_from_after_a_reinstallation_gives_its_key_whatever_is_lost() {
 
 #[test]
 fn a_machine_that_was_purged_or_reactivated_since_stays_so() {
-    let mut fleet = salvaged(LEVEL, true, [&[List(0), Retire(true)], &[], &[], &[]]);
+    let mut fleet = salvaged(true, [&[List(0), Retire(true)], &[], &[], &[]]);
     let lost = fleet.losing(|fleet| fleet.import_users("PC-2", &[]));
     fleet.wait(4_000);
     for officer in ["olga", "oscar"] {
@@ -197,18 +185,17 @@ fn a_machine_that_was_purged_or_reactivated_since_stays_so() {
     }
     assert_eq!(fleet.merge(&lost), [""; 0]);
 
-    let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_2);
+    let mut fleet = Fleet::new();
     follow(&mut fleet, &[Key(1), Retire(true)], false);
     let lost = fleet.losing(|fleet| fleet.import_users("PC-2", &[]));
     fleet.set_retired(false);
-    fleet.upgrade_in_steps();
     fleet.merge(&lost);
     assert_eq!(fleet.access("PC-1").life.retirement(), None);
 }
 
 #[test]
 fn the_many_users_of_a_shared_computer_come_in_parts_and_use_up_no_endings() {
-    let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
+    let mut fleet = salvaged(true, [&[]; 4]);
     let lost = fleet
         .losing(|fleet| (0..70).for_each(|n| fleet.report(&named("PC-1"), &[&format!(r"CORP\u{n}")], &[])));
     assert!(lost.iter().all(|part| part.to_bytes().len() < CHANGE_MAX_BYTES / 2));
@@ -238,7 +225,7 @@ fn the_listed_user_of_a_new_laptop_gets_its_salvaged_key() {
 #[test]
 fn an_erasure_before_or_after_the_salvage_leaves_no_lost_user() {
     for [since, later] in [[&[Forget(1)][..], &[]], [&[], &[Forget(1)]]] {
-        let state = &salvaged(LEVEL, true, [&[], &[List(1)], since, later]).replica.state;
+        let state = &salvaged(true, [&[], &[List(1)], since, later]).replica.state;
         assert!(
             Usage::read(state, &id("PC-1").row_key()).unwrap().is_none_or(|own| own.lost_users.is_empty())
         );
@@ -260,7 +247,7 @@ fn neither_an_old_backup_nor_an_undone_import_brings_back_a_machine() {
 #[test]
 fn a_lost_release_holds_for_a_user_whom_another_disk_has_told_of() {
     for order in [[0, 1], [1, 0]] {
-        let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
+        let mut fleet = salvaged(true, [&[]; 4]);
         let disks = [List(0), Release].map(|step| fleet.losing(|fleet| follow(fleet, &[step], false)));
         follow(&mut fleet, &[List(0)], false);
         order.into_iter().for_each(|disk| drop(fleet.merge(&disks[disk])));
@@ -271,7 +258,7 @@ fn a_lost_release_holds_for_a_user_whom_another_disk_has_told_of() {
 #[test]
 fn a_lost_removal_holds_although_the_backup_has_the_machine_retired() {
     let lost = [Retire(false), List(0), SignIn, List(0), Remove, List(1), Undo(0)];
-    check_stays_out(salvaged(LEVEL, true, [&[Key(3), Retire(true)], &lost, &[], &[]]));
+    check_stays_out(salvaged(true, [&[Key(3), Retire(true)], &lost, &[], &[]]));
 }
 
 #[test]
@@ -279,7 +266,7 @@ fn a_leaver_whom_a_lost_list_had_named_cannot_sign_in_again() {
     for saved in [&[][..], &[List(0), List(1)]] {
         for names in [&[ADA][..], &["S-1-5-21-1-2-3-1001", ADA]] {
             for [since, later] in [[&[Release][..], &[]], [&[], &[Release]]] {
-                let mut fleet = salvaged(LEVEL, true, [saved, &[List(0)], since, later]);
+                let mut fleet = salvaged(true, [saved, &[List(0)], since, later]);
                 fleet.report(&named("PC-1"), names, &[9]);
                 assert_eq!(fleet.gets(ADA), NOTHING, "{saved:?} {names:?} {since:?}");
                 fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
@@ -297,7 +284,7 @@ fn a_leaver_stays_out_whatever_comes_while_the_salvage_of_her_release_pauses() {
         for lost in [&[List(0), Release][..], &[List(0), List(1), Release]] {
             for since in steps.into_iter().flat_map(|first| steps.map(|second| [first, second])) {
                 println!("true {saved:?} {lost:?} {since:?}");
-                check_stays_out(salvaged_twice(LEVEL, true, [saved, lost, &since, &[]], 1));
+                check_stays_out(salvaged_twice(true, [saved, lost, &since, &[]], 1));
             }
         }
     }
@@ -306,15 +293,14 @@ fn a_leaver_stays_out_whatever_comes_while_the_salvage_of_her_release_pauses() {
 proptest! {
     #[test]
     fn a_leaver_stays_out_wherever_the_backup_the_restore_and_the_salvage_fall(
-        (level, is_old) in (prop::sample::select(&LEVELS[..]), any::<bool>()),
+        is_old in any::<bool>(),
         (first, before, later) in (beginning(), steps(3), steps(7)),
         cuts in (0..4_usize, 0..16_usize, 0..16_usize),
         early in prop_oneof![Just(0), 1..6_usize],
     ) {
-        let mut story = [first, before, vec![Release], later].concat();
-        // At level 12, an erasure could wipe every trace of her.
-        story.retain(|step| level == LEVEL || !matches!(step, Forget(_)));
-        check_stays_out(salvaged_twice(level, is_old, parts(&story, cuts.into()), early));
+        let story = [first, before, vec![Release], later].concat();
+
+        check_stays_out(salvaged_twice(is_old, parts(&story, cuts.into()), early));
     }
 
     #[test]
@@ -325,15 +311,15 @@ proptest! {
         // A sign-in with an unknown key shows a new disk. That ends her import, so no officer would have removed it.
         let first = Vec::from_iter(first.into_iter().filter(|step| is_old || !matches!(step, SignIn)));
         let (saved, lost) = first.split_at(backup.min(first.len()));
-        check_stays_out(salvaged(LEVEL, is_old, [saved, &[lost, &[List(0), Remove], &rest].concat(), &since, &later]));
+        check_stays_out(salvaged( is_old, [saved, &[lost, &[List(0), Remove], &rest].concat(), &since, &later]));
     }
 
     #[test]
     fn anybody_else_gets_the_machine_from_the_next_list(
-        (level, is_old) in (prop::sample::select(&LEVELS[..]), any::<bool>()),
+        is_old in any::<bool>(),
         (story, cuts) in (steps(10), prop::array::uniform3(0..11_usize)),
     ) {
-        let mut fleet = salvaged(level, is_old, parts(&story, cuts));
+        let mut fleet = salvaged(is_old, parts(&story, cuts));
         follow(&mut fleet, &[Retire(false), List(0)], false);
         fleet.import("PC-1", &[(8, None, None)]);
         assert_eq!([fleet.keys_for(ADA, [8]), fleet.gets(BEN)], [vec![8], vec![]]);

@@ -48,7 +48,6 @@ use strongroom_domain::keys::rotation::keys_of;
 use strongroom_domain::machines::reported::MachineReport;
 use strongroom_domain::reports::kept::KeptCensus;
 use strongroom_domain::reports::lookup::{self, Query};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity};
 use strongroom_values::ids::{
     DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
@@ -110,11 +109,7 @@ impl Caller {
 
 impl Fleet {
     fn new() -> Self {
-        Self::at_level(FeatureLevel::SUPPORTED)
-    }
-
-    fn at_level(level: FeatureLevel) -> Self {
-        Self { replica: TestReplica::new(level), now: Timestamp(2_000 * DAY_MS) }
+        Self { replica: TestReplica::new(), now: Timestamp(2_000 * DAY_MS) }
     }
 
     fn census(&self) -> Arc<KeptCensus> {
@@ -264,14 +259,13 @@ impl Fleet {
 
     fn decide(&self, by: &Identity, named: Option<&UserName>, number: u128) -> Disclosure {
         let (state, none) = (&self.replica.state, RevealTally::none(None));
-        let (policy, level) = (&lookup::policy(state).unwrap(), lookup::feature_level(state).unwrap());
+        let policy = &lookup::policy(state).unwrap();
         let grounds = RevealGrounds {
             policy,
             members: Default::default(),
             person: none.clone(),
             cluster: none,
             always_approve: false,
-            level,
         };
         let asked = RevealRequest { by, key_id: key_id(number), user: named, reason: "x", at: self.now };
         judge(state, &grounds, &asked).unwrap().0

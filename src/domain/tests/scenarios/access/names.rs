@@ -147,12 +147,3 @@ fn a_group_can_name_people_under_any_of_their_names() {
     fleet.rotate(&laptop, 2);
     assert!(fleet.needs_approval(1) && !fleet.needs_approval(2));
 }
-
-#[test]
-fn a_policy_that_older_members_cannot_read_waits_for_them() {
-    let mut fleet = Fleet::at_level(FeatureLevel::BACKUPS);
-    for policy in [r#"{"users": {"lapse_days": 7}}"#, r#"{"groups": {"board": ["CORP\\ada"]}}"#] {
-        let set = Action::SetPolicy(SetPolicy { policy: policy.to_owned(), replaces: 0 });
-        assert!(matches!(fleet.try_to(&caller(Role::Officer, "olga"), set), Reply::Refused(_)), "{policy}");
-    }
-}

@@ -1,43 +1,23 @@
 //! The next holder of a name, on a machine where the leaver's assignment had ended before the release.
 
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::filing::Correction;
 
 use super::*;
 
 const UPN: &str = "ada@corp.example";
-pub(super) const LEVELS: [FeatureLevel; 2] = [FeatureLevel::VERSION_0_2, FeatureLevel::SUPPORTED];
 
 /// Ada has signed in with both names, and an import gives her key 1.
-fn with_leaver(level: FeatureLevel) -> Fleet {
-    let mut fleet = Fleet::at_level(level);
+fn with_leaver() -> Fleet {
+    let mut fleet = Fleet::new();
     assert!(fleet.signs_in("leaver", &[UPN, ADA]));
     fleet.import_key_of(1, ADA);
     fleet
 }
 
 impl Fleet {
-    /// Releases Ada's names, and upgrades the cluster if it is older.
+    /// Releases Ada's names.
     fn ada_leaves(&mut self) {
         assert_eq!(self.release(UPN, false), Reply::AccessChanged);
-        self.upgrade_in_steps();
-    }
-
-    /// Raises the level, and returns the number of further steps that the leader needs.
-    pub(super) fn upgrade_in_steps(&mut self) -> usize {
-        let node = caller(Role::Node, "1");
-        self.run(&node, Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
-        let steps =
-            std::iter::repeat_with(|| self.run(&node, Action::Filing(Filing::IndexSecrets, Vec::new())));
-        steps.take_while(|reply| *reply == Reply::Unfinished).count()
-    }
-
-    /// Adds so many machines, and releases their users.
-    pub(super) fn release_others(&mut self, count: usize) {
-        for number in 0..count {
-            let name = format!(r"CORP\u{number}");
-            self.import_users(&format!("A-{number}"), &[&name]);
-            assert_eq!(self.release(&name, false), Reply::AccessChanged);
-        }
     }
 
     pub(super) fn set_retired(&mut self, retires: bool) {
@@ -63,19 +43,17 @@ impl Fleet {
 
 #[test]
 fn the_next_owner_gets_no_older_key_with_the_name_of_the_leaver() {
-    for level in LEVELS {
-        let (mut fleet, next) = (with_leaver(level), "next@corp.example");
-        fleet.import_key_of(2, next);
-        fleet.ada_leaves();
-        assert!(fleet.signs_in("successor", &[next, ADA]));
-        fleet.import_key_of(1, ADA);
-        assert_eq!(fleet.gets(next), [2]);
-    }
+    let (mut fleet, next) = (with_leaver(), "next@corp.example");
+    fleet.import_key_of(2, next);
+    fleet.ada_leaves();
+    assert!(fleet.signs_in("successor", &[next, ADA]));
+    fleet.import_key_of(1, ADA);
+    assert_eq!(fleet.gets(next), [2]);
 }
 
 #[test]
 fn a_removed_user_does_not_return_under_another_name_once_a_release_has_ended_the_link() {
-    let mut fleet = with_leaver(FeatureLevel::SUPPORTED);
+    let mut fleet = with_leaver();
     fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
     fleet.import_users("PC-1", &[UPN]);
     fleet.ada_leaves();
@@ -85,20 +63,18 @@ fn a_removed_user_does_not_return_under_another_name_once_a_release_has_ended_th
 
 #[test]
 fn a_retired_machine_comes_back_without_its_leaver() {
-    for level in LEVELS {
-        let mut fleet = with_leaver(level);
-        fleet.report(&named("PC-1"), &[ADA, BEN], &[1]);
-        fleet.retire("PC-1");
-        fleet.ada_leaves();
-        fleet.reactivate_first();
-        assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![1]));
-    }
+    let mut fleet = with_leaver();
+    fleet.report(&named("PC-1"), &[ADA, BEN], &[1]);
+    fleet.retire("PC-1");
+    fleet.ada_leaves();
+    fleet.reactivate_first();
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![1]));
 }
 
 #[test]
 fn a_successor_who_gets_the_machine_signs_in_and_gets_only_its_new_key() {
     for is_released_first in [false, true] {
-        let mut fleet = with_leaver(FeatureLevel::SUPPORTED);
+        let mut fleet = with_leaver();
         if is_released_first {
             fleet.ada_leaves();
         }
@@ -115,23 +91,17 @@ fn a_successor_who_gets_the_machine_signs_in_and_gets_only_its_new_key() {
 
 #[test]
 fn the_same_person_with_a_new_account_comes_back_with_her_machine() {
-    for level in LEVELS {
-        let mut fleet = with_leaver(level);
-        // At level 12, nothing else tells her record from that of a leaver.
-        if level == FeatureLevel::VERSION_0_2 {
-            fleet.import_users("PC-2", &[ADA]);
-        }
-        fleet.retire("PC-1");
-        assert_eq!(fleet.release(UPN, true), Reply::AccessChanged);
-        fleet.upgrade_in_steps();
-        fleet.reactivate_first();
-        assert_eq!(fleet.gets(ADA), [1]);
-    }
+    let mut fleet = with_leaver();
+
+    fleet.retire("PC-1");
+    assert_eq!(fleet.release(UPN, true), Reply::AccessChanged);
+    fleet.reactivate_first();
+    assert_eq!(fleet.gets(ADA), [1]);
 }
 
 #[test]
 fn a_user_who_gives_up_one_name_comes_back_under_the_other() {
-    let mut fleet = with_leaver(FeatureLevel::SUPPORTED);
+    let mut fleet = with_leaver();
     fleet.report(&named("PC-1"), &["S-1-5-21-1-2-3-1001", UPN, ADA], &[1]);
     fleet.retire("PC-1");
     assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
@@ -141,16 +111,13 @@ fn a_user_who_gives_up_one_name_comes_back_under_the_other() {
 
 #[test]
 fn the_name_of_a_former_user_can_be_released_once_although_she_has_never_signed_in() {
-    for level in LEVELS {
-        let mut fleet = Fleet::at_level(level);
-        fleet.import_key_of(1, ADA);
-        fleet.retire("PC-1");
-        fleet.upgrade_in_steps();
-        assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
-        fleet.reactivate_first();
-        assert_eq!(fleet.gets(ADA), NOTHING);
-        assert!([ADA, BEN].iter().all(|name| matches!(fleet.release(name, false), Reply::Refused(_))));
-    }
+    let mut fleet = Fleet::new();
+    fleet.import_key_of(1, ADA);
+    fleet.retire("PC-1");
+    assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
+    fleet.reactivate_first();
+    assert_eq!(fleet.gets(ADA), NOTHING);
+    assert!([ADA, BEN].iter().all(|name| matches!(fleet.release(name, false), Reply::Refused(_))));
 }
 
 #[test]
@@ -158,7 +125,7 @@ fn a_lost_removal_or_release_holds_although_another_import_came_before_its_salva
     let remove: fn(&mut Fleet) = |fleet| fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
     let new_account: fn(&mut Fleet) = |fleet| assert_eq!(fleet.release(UPN, true), Reply::AccessChanged);
     for (work, gets) in [(remove, vec![]), (Fleet::ada_leaves, vec![]), (new_account, vec![1])] {
-        let mut fleet = with_leaver(FeatureLevel::SUPPORTED);
+        let mut fleet = with_leaver();
         let lost = fleet.losing(work);
         fleet.import_users("PC-1", &[BEN]);
         fleet.merge(&lost);
@@ -201,7 +168,7 @@ fn the_lost_removal_of_a_user_whom_an_officer_had_assigned_holds_against_lists_a
 
 #[test]
 fn a_second_salvage_of_a_release_spares_the_successor_who_has_signed_in_since_the_first() {
-    let mut fleet = with_leaver(FeatureLevel::SUPPORTED);
+    let mut fleet = with_leaver();
     fleet.report(&named("PC-1"), &["S-1-5-21-1-2-3-1001", UPN, ADA], &[1]);
     let lost = fleet.losing(Fleet::ada_leaves);
     fleet.merge(&lost);
@@ -229,7 +196,7 @@ fn a_lost_release_ends_what_a_stale_list_has_added_while_the_salvage_paused() {
 
 #[test]
 fn an_owner_who_takes_over_the_name_of_the_leaver_keeps_her_key() {
-    let (mut fleet, next) = (with_leaver(FeatureLevel::SUPPORTED), "next@corp.example");
+    let (mut fleet, next) = (with_leaver(), "next@corp.example");
     fleet.import_key_of(2, next);
     fleet.ada_leaves();
     assert!(fleet.signs_in("successor", &[next, ADA]));
@@ -282,52 +249,26 @@ const RETURNS: [[fn(&mut Fleet); 2]; 3] = [
 ];
 
 #[test]
-fn the_upgrade_ends_a_leaver_who_has_come_back_and_spares_the_machine_of_her_successor() {
-    for [go, come_back] in RETURNS {
-        let mut fleet = with_leaver(FeatureLevel::VERSION_0_2);
-        go(&mut fleet);
-        assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
-        come_back(&mut fleet);
-        fleet.import("PC-2", &[(2, Some(ADA), None)]);
-        assert_eq!(fleet.gets(ADA), [1, 2]);
-        assert_eq!((fleet.upgrade_in_steps(), fleet.gets(ADA)), (0, vec![2]));
-    }
-}
-
-#[test]
-fn the_upgrade_spares_a_new_account_and_a_user_whom_an_officer_has_assigned_again() {
+fn a_release_spares_a_new_account_and_a_user_whom_an_officer_has_assigned_again() {
     for keeps_machines in [true, false] {
-        let mut fleet = with_leaver(FeatureLevel::VERSION_0_2);
+        let mut fleet = with_leaver();
         assert_eq!(fleet.release(UPN, keeps_machines), Reply::AccessChanged);
         if !keeps_machines {
             fleet.change("PC-1", MachineChange::AddUser(user(UPN)));
         }
         fleet.import_users("PC-1", &[UPN]);
-        fleet.upgrade_in_steps();
         assert_eq!(fleet.gets(UPN), [1]);
     }
 }
 
 #[test]
-fn a_large_upgrade_takes_steps_and_ends_a_leaver_who_comes_back_between_them() {
-    let mut fleet = with_leaver(FeatureLevel::VERSION_0_2);
-    fleet.retire("PC-1");
-    assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
-    fleet.release_others(130);
-    fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
-    fleet.reactivate_first();
-    assert_eq!((fleet.upgrade_in_steps(), fleet.gets(ADA)), (5, vec![]));
-}
-
-#[test]
 fn a_lost_release_holds_whenever_the_leaver_comes_back_and_also_if_its_salvage_is_lost() {
-    for (level, [go, come_back]) in LEVELS.into_iter().flat_map(|level| RETURNS.map(|way| (level, way))) {
+    for [go, come_back] in RETURNS {
         for (is_lost_twice, comes_back_first) in [(false, false), (false, true), (true, false), (true, true)]
         {
-            let mut fleet = with_leaver(level);
+            let mut fleet = with_leaver();
             go(&mut fleet);
             let mut lost = fleet.losing(|fleet| assert_eq!(fleet.release(UPN, false), Reply::AccessChanged));
-            fleet.upgrade_in_steps();
             fleet.import("PC-2", &[(2, Some(ADA), None)]);
             if is_lost_twice {
                 lost = fleet.losing(|fleet| drop(fleet.merge(&lost)));
@@ -339,7 +280,7 @@ fn a_lost_release_holds_whenever_the_leaver_comes_back_and_also_if_its_salvage_i
             if !comes_back_first {
                 come_back(&mut fleet);
             }
-            assert_eq!(fleet.gets(ADA), [2], "{level} {is_lost_twice} {comes_back_first}");
+            assert_eq!(fleet.gets(ADA), [2], "{is_lost_twice} {comes_back_first}");
         }
     }
 }
@@ -358,7 +299,7 @@ fn a_salvage_passes_on_the_release_of_a_name_that_has_never_signed_in() {
 
 #[test]
 fn a_lost_release_ends_what_a_stale_report_has_added_since_the_restore() {
-    let mut fleet = with_leaver(FeatureLevel::SUPPORTED);
+    let mut fleet = with_leaver();
     fleet.change("PC-1", MachineChange::AddUser(user(UPN)));
     let lost = fleet.losing(Fleet::ada_leaves);
     fleet.report(&named("PC-1"), &[ADA, UPN], &[1]);
@@ -367,72 +308,64 @@ fn a_lost_release_ends_what_a_stale_report_has_added_since_the_restore() {
 }
 
 #[test]
-fn a_leaver_who_came_back_at_level_12_stays_out_although_the_upgrade_finds_her_machine_retired() {
-    let mut fleet = with_leaver(FeatureLevel::VERSION_0_2);
+fn a_leaver_whom_a_list_names_again_stays_out_after_a_retirement() {
+    let mut fleet = with_leaver();
     fleet.import_users("PC-1", &[BEN]);
     assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
     fleet.import_users("PC-1", &[ADA]);
     fleet.retire("PC-1");
-    fleet.upgrade_in_steps();
     fleet.reactivate_first();
     assert_eq!(fleet.gets(ADA), NOTHING);
 }
 
 #[test]
 fn an_erasure_lets_no_earlier_owner_back() {
-    for (level, owner) in LEVELS.into_iter().flat_map(|level| [ADA, r"CORP\cy"].map(|owner| (level, owner))) {
-        for comes_before_upgrade in [false, true] {
-            let mut fleet = Fleet::at_level(level);
+    for owner in [ADA, r"CORP\cy"] {
+        for comes_twice in [false, true] {
+            let mut fleet = Fleet::new();
             fleet.import_users("PC-1", &[]);
             fleet.import_key_of(2, owner);
             fleet.import_users("PC-1", &[ADA]);
             fleet.forget_ada();
             (0..3).for_each(|_| fleet.import_users("PC-1", &[]));
-            if comes_before_upgrade {
+            if comes_twice {
                 fleet.import_key_of(1, BEN);
             }
-            fleet.upgrade_in_steps();
             assert_eq!(fleet.gets(BEN), NOTHING);
             fleet.import_key_of(1, BEN);
             assert_eq!((fleet.gets(BEN), fleet.access("PC-1").mentions(&[user(ADA)])), (vec![], false));
             fleet.import_key_of(3, BEN);
-            assert_eq!(fleet.gets(BEN), [3], "{level} {owner} {comes_before_upgrade}");
+            assert_eq!(fleet.gets(BEN), [3], "{owner} {comes_twice}");
         }
     }
 }
 
 #[test]
 fn the_erasure_of_an_earlier_owner_leaves_the_present_one_her_key() {
-    for level in LEVELS {
-        let mut fleet = Fleet::at_level(level);
-        fleet.import_key_of(2, BEN);
-        fleet.import_key_of(1, ADA);
-        fleet.forget_ada();
-        fleet.upgrade_in_steps();
-        assert_eq!(fleet.gets(BEN), [2]);
-        fleet.undo_last_import();
-        assert_eq!(fleet.gets(BEN), [2]);
-    }
+    let mut fleet = Fleet::new();
+    fleet.import_key_of(2, BEN);
+    fleet.import_key_of(1, ADA);
+    fleet.forget_ada();
+    assert_eq!(fleet.gets(BEN), [2]);
+    fleet.undo_last_import();
+    assert_eq!(fleet.gets(BEN), [2]);
 }
 
 #[test]
-fn neither_the_upgrade_nor_a_salvage_ends_an_owner_who_has_taken_over_the_name_of_the_leaver() {
-    for level in LEVELS {
-        let (mut fleet, next) = (with_leaver(level), "next@corp.example");
-        fleet.import_key_of(2, next);
-        assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
-        let lost = fleet.losing(|fleet| fleet.change("PC-1", MachineChange::AddUser(user(BEN))));
-        assert!(fleet.signs_in("successor", &[next, ADA]));
-        fleet.import_users("PC-1", &[ADA]);
-        fleet.upgrade_in_steps();
-        fleet.merge(&lost);
-        assert_eq!(fleet.gets(next), [2]);
-    }
+fn a_salvage_ends_no_owner_who_has_taken_over_the_name_of_the_leaver() {
+    let (mut fleet, next) = (with_leaver(), "next@corp.example");
+    fleet.import_key_of(2, next);
+    assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
+    let lost = fleet.losing(|fleet| fleet.change("PC-1", MachineChange::AddUser(user(BEN))));
+    assert!(fleet.signs_in("successor", &[next, ADA]));
+    fleet.import_users("PC-1", &[ADA]);
+    fleet.merge(&lost);
+    assert_eq!(fleet.gets(next), [2]);
 }
 
 #[test]
 fn a_release_that_was_cut_off_the_log_ends_a_leaver_who_has_come_back_under_all_her_names() {
-    let (mut fleet, mut lost) = (with_leaver(FeatureLevel::SUPPORTED), Vec::new());
+    let (mut fleet, mut lost) = (with_leaver(), Vec::new());
     fleet.report(&named("PC-1"), &["S-1-5-21-1-2-3-1001", UPN, ADA], &[1]);
     fleet.retire("PC-1");
     let heads = lookup::heads(&fleet.replica.state).unwrap();

@@ -81,18 +81,6 @@ fn a_policy_without_new_settings_is_stored_as_before() {
 }
 
 #[test]
-fn new_settings_wait_for_their_feature_level() {
-    let mut fleet = Fleet::at_level(FeatureLevel::BACKUPS);
-    fleet.set_policy(r#"{"groups": {"lab": []}}"#);
-    for policy in
-        [r#"{"enforce": true}"#, r#"{"organisation": "Example"}"#, r#"{"groups": [{"group": "lab"}]}"#]
-    {
-        assert!(fleet.set_compliance(policy).unwrap_err().contains("level"), "{policy}");
-    }
-    assert_eq!(fleet.set_compliance(r#"{"grace_days": 1}"#), Ok(()));
-}
-
-#[test]
 fn an_error_names_the_setting() {
     let long = format!(r#"{{"organisation": "{}"}}"#, "x".repeat(65));
     for (policy, field) in [
@@ -175,14 +163,11 @@ fn may_change_overrules_enforce_and_older_agents_enforce_only_for_everything() {
 }
 
 #[test]
-fn may_change_waits_for_its_feature_level_and_is_checked() {
-    let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_2);
-    fleet.set_policy(GROUPS);
+fn may_change_is_checked() {
     for (policy, field) in [
         (r#"{"may_change": "nothing"}"#, "policy.may_change"),
         (r#"{"groups": [{"group": "lab", "may_change": "nothing"}]}"#, "policy.groups[0].may_change"),
     ] {
-        assert!(fleet.set_compliance(policy).unwrap_err().contains("level"), "{policy}");
         let wrong = latest::CompliancePolicy::from_json(&policy.replace("nothing", "little"));
         assert_eq!(wrong.unwrap_err().field, field);
     }
@@ -247,9 +232,12 @@ fn a_device_cannot_choose_its_group_but_an_import_can() {
 fn a_group_with_settings_exists_and_lists_no_people() {
     let mut fleet = Fleet::with_groups(LAX_KIOSKS);
     let refusal = fleet.set_compliance(r#"{"groups": [{"group": "servers"}]}"#).unwrap_err();
-    assert!(refusal.contains("the group servers in the policy of reveals"), "{refusal}");
+    assert!(refusal.contains("the group servers, but the access policy does not define"), "{refusal}");
     let refusal = fleet.set_compliance(r#"{"groups": [{"group": "board"}]}"#).unwrap_err();
-    assert!(refusal.contains("only machines in the group board"), "{refusal}");
+    assert!(
+        refusal.contains("The group board has compliance settings, so it cannot select computers by user"),
+        "{refusal}"
+    );
     let set = |policy: &str| Action::SetPolicy(SetPolicy { policy: policy.to_owned(), replaces: 1 });
     for policy in
         ["{}", r#"{"groups": {"booths": ["KIOSK-*"]}}"#, r#"{"groups": {"kiosks": ["*@corp.example"]}}"#]

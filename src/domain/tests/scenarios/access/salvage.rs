@@ -133,9 +133,9 @@ fn an_import_does_not_release_a_returned_key_to_a_user_whom_a_device_named() {
 }
 
 #[test]
-fn a_returned_key_is_withheld_after_a_backup_of_an_older_level() {
+fn a_returned_key_is_withheld_although_it_comes_without_users() {
     for first_user in [Some(ADA), None] {
-        let mut fleet = Fleet::at_level(FeatureLevel::REVOKED_USERS);
+        let mut fleet = Fleet::new();
         let laptop = fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", 1).unwrap();
         fleet.escrow(&laptop, 1, first_user);
         let backup = fleet.replica.state.clone();
@@ -144,7 +144,6 @@ fn a_returned_key_is_withheld_after_a_backup_of_an_older_level() {
         let mut keys = fleet.lose_since(backup, &[2]);
         keys[0].seen.clear();
         fleet.wait(1);
-        fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_2));
         fleet.salvage(keys);
         fleet.escrow(&laptop, 1, Some(ADA));
         assert_eq!(fleet.gets(ADA), [1]);
@@ -203,14 +202,4 @@ fn a_key_that_was_cut_off_the_log_does_not_go_to_a_later_user() {
     assert_eq!(fleet.gets(BEN), [2]);
     fleet.report(&laptop, &[BEN], &[2]);
     assert_eq!((fleet.gets(BEN), fleet.advanced_desk_gets(1)), (vec![2], true));
-}
-
-#[test]
-fn older_feature_levels_withhold_nothing() {
-    let mut fleet = Fleet::at_level(FeatureLevel::REVOKED_USERS);
-    let backup = fleet.replica.state.clone();
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
-    let keys = fleet.lose_since(backup, &[1]);
-    fleet.salvage(keys);
-    assert_eq!(fleet.gets(ADA), [1]);
 }

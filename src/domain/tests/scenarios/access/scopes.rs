@@ -18,7 +18,8 @@ use super::*;
 
 const GROUPS: &str = r#""groups": {"berlin": ["BER-*", "corp.example/Sites/Berlin"], "paris": ["*.paris.example"],
     "all": ["corp.example/"], "board": ["CORP\\ada"]}"#;
-const NOT_IN_GROUPS: &str = "there is no key of this id in your groups";
+const NOT_IN_GROUPS: &str = "no key with this ID belongs to a computer in your groups. Check the ID, or ask a \
+    help desk that serves all computers";
 
 fn scope(groups: &[&str]) -> Scope {
     Scope::new(groups).unwrap()
@@ -105,7 +106,7 @@ fn a_desk_gets_the_keys_of_its_groups_and_cannot_tell_others_from_none() {
     }
     let exempt = RequestExemption { machine: id("PC-4"), reason: "x".to_owned(), until: None };
     let refusal = fleet.refusal(&desk("dana", &["berlin"]), Action::RequestExemption(exempt));
-    assert_eq!(refusal, "no machine PC-4 is known");
+    assert_eq!(refusal, strongroom_values::refusal::Refusal::unknown_machine("PC-4").to_string());
 }
 
 #[test]
@@ -163,7 +164,7 @@ fn a_key_that_also_opens_a_machine_of_another_desk_is_not_shown() {
     let mut fleet = sites("");
     let copy = Escrow { key_id: key_id(9), ..fleet.key("PC-4", "", 1, None) };
     fleet.run(&named("PC-4"), Action::Escrow(copy));
-    assert!(fleet.refusal(&desk("dana", &["berlin"]), reveal(1)).contains("also opens"));
+    assert!(fleet.refusal(&desk("dana", &["berlin"]), reveal(1)).contains("also unlocks"));
     fleet.run(&desk("dana", &["berlin", "all"]), reveal(1));
 }
 
@@ -192,7 +193,7 @@ fn only_an_approver_with_the_machine_decides() {
     }
     let Reply::ApprovalAsked(asked) = fleet.run(&dana, reveal(2)) else { panic!() };
     let grant = Action::DecideApproval(DecideApproval { approval: asked.approval, granted: true });
-    assert!(fleet.refusal(&paris, grant.clone()).starts_with("no reveal"));
+    assert!(fleet.refusal(&paris, grant.clone()).contains("is not waiting for approval"));
     fleet.run(&berlin, grant);
     assert!(matches!(fleet.run(&dana, reveal(2)), Reply::Revealed(_)));
 }
@@ -204,7 +205,7 @@ fn a_profile_has_the_groups_of_its_invitation() {
         let invitee = Invitee::Person { name: "dana".to_owned(), roles: vec![role], groups: scope(groups) };
         Action::Invitation(InvitationAction::Invite { id, invitee, hours: 1 })
     };
-    assert!(fleet.refusal(&officer, invite(Role::Officer, &["paris"])).contains("only a help desk"));
+    assert!(fleet.refusal(&officer, invite(Role::Officer, &["paris"])).contains("Only help desk roles"));
     for wrong in ["rome", "board"] {
         assert!(fleet.refusal(&officer, invite(Role::Helpdesk, &[wrong])).contains(wrong));
     }

@@ -1,11 +1,9 @@
-//! Releases beside undone imports, across an upgrade or a salvage. An undo rebuilds assignments, so a leaver may seem to have had her machine all along.
+//! Releases beside undone imports, and across a salvage. An undo rebuilds assignments, so a leaver may seem to have had her machine all along.
 
 use proptest::prelude::*;
 use strongroom_domain::access::records::releases::released_at;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::filing::Correction;
 
-use super::releases::LEVELS;
 use super::*;
 
 const PEOPLE: [&str; 3] = [ADA, BEN, r"CORP\cy"];
@@ -77,15 +75,15 @@ pub(super) fn follow(fleet: &mut Fleet, steps: &[Step], keeps_machines: bool) {
 }
 
 /// A cluster after the `steps`. Ada has signed in, and PC-1 has key 9.
-fn after(level: FeatureLevel, steps: &[Step], keeps_machines: bool) -> Fleet {
-    let mut fleet = Fleet::at_level(level);
+fn after(steps: &[Step], keeps_machines: bool) -> Fleet {
+    let mut fleet = Fleet::new();
     assert!(fleet.signs_in("leaver", &[ADA, UPN]));
     fleet.import("PC-1", &[(9, None, None)]);
     follow(&mut fleet, steps, keeps_machines);
     fleet
 }
 
-/// At level 12, each of these gives the machine back to the leaver's name.
+/// Each of these tries to give the machine back to the leaver's name.
 const RETURNS: [&[Step]; 7] = [
     &[List(1), List(0), List(1), Release, Undo(0)],
     &[List(1), List(0), List(1), Release, List(0), Undo(1)],
@@ -98,29 +96,16 @@ const RETURNS: [&[Step]; 7] = [
 ];
 
 #[test]
-fn no_undo_hides_a_leaver_from_the_upgrade_which_records_her_removal() {
-    for steps in RETURNS {
-        let mut fleet = after(FeatureLevel::VERSION_0_2, steps, false);
-        assert_eq!(fleet.gets(ADA), [9], "{steps:?}");
-        fleet.upgrade_in_steps();
-        assert_eq!(fleet.gets(ADA), NOTHING, "{steps:?}");
-        let removal = AuditEvent::UserRemoved { machine: id("PC-1"), user: user(ADA), to_rotate: Vec::new() };
-        let trail = AuditRecord::after(&fleet.replica.state, 0, 100).unwrap();
-        assert_eq!(trail.iter().filter(|record| record.event.released() == Some(&removal)).count(), 1);
-    }
-}
-
-#[test]
 fn no_undo_hides_a_leaver_from_a_salvage() {
     for steps in RETURNS {
         let (saved, rest) =
             steps.split_at(steps.iter().position(|step| matches!(step, List(0))).unwrap() + 1);
-        check_stays_out(salvaged(FeatureLevel::VERSION_0_2, [saved, rest, &[]]));
+        check_stays_out(salvaged([saved, rest, &[]]));
     }
 }
 
 #[test]
-fn a_user_with_a_new_account_keeps_her_machine_if_no_undo_can_have_changed_its_past() {
+fn a_user_with_a_new_account_keeps_her_machine_across_undos() {
     let stories: [&[Step]; 5] = [
         &[List(1), List(0), Release, List(2), Undo(0)],
         &[List(1), List(0), List(2), Undo(0), Release],
@@ -129,30 +114,16 @@ fn a_user_with_a_new_account_keeps_her_machine_if_no_undo_can_have_changed_its_p
         &[List(0), List(0), Release, Undo(0)],
     ];
     for steps in stories {
-        let mut fleet = after(FeatureLevel::VERSION_0_2, steps, true);
-        let before = fleet.gets(ADA);
-        fleet.upgrade_in_steps();
-        assert!(!before.is_empty() && fleet.gets(ADA) == before, "{steps:?}");
+        assert!(!after(steps, true).gets(ADA).is_empty(), "{steps:?}");
     }
 }
 
 #[test]
 fn a_user_with_a_new_account_keeps_her_machine_after_a_salvage_of_a_long_trail() {
-    let mut fleet = after(FeatureLevel::VERSION_0_2, &[List(1), List(0)], true);
+    let mut fleet = after(&[List(1), List(0)], true);
     let lost = fleet.losing(|fleet| follow(fleet, &[vec![Release], vec![List(0); 1_001]].concat(), true));
-    fleet.upgrade_in_steps();
     fleet.merge(&lost);
     assert_eq!(fleet.gets(ADA), [9]);
-}
-
-#[test]
-fn an_undo_between_the_steps_of_the_upgrade_hides_no_leaver() {
-    let mut fleet = after(FeatureLevel::VERSION_0_2, &[List(1), List(0), List(1), Release], false);
-    fleet.release_others(40);
-    fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
-    fleet.undo_last_import();
-    fleet.upgrade_in_steps();
-    assert_eq!(fleet.gets(ADA), NOTHING);
 }
 
 pub(super) fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
@@ -174,15 +145,10 @@ pub(super) fn beginning() -> impl Strategy<Value = Vec<Step>> {
     (steps(2), last).prop_map(|(first, last)| [first, vec![Retire(false)], last].concat())
 }
 
-/// Checks that the release is known. If the machine has a trace of the leaver, no list may give it to her name.
-fn check_has_left(level: FeatureLevel, fleet: Fleet) {
-    let release = released_at(&fleet.replica.state, &user(ADA)).unwrap().unwrap();
-    // At level 12, an erasure wiped the users of all earlier imports. Without any trace of her, a list means her successor.
-    let access = fleet.access("PC-1");
-    let has_trace = access.assignments.iter().any(|own| own.user == user(ADA) && own.rights_from < release);
-    if level > FeatureLevel::VERSION_0_2 || has_trace || !access.has_forgotten_person() {
-        check_stays_out(fleet);
-    }
+/// Checks that the release is known, and that no list gives the machine to her name.
+fn check_has_left(fleet: Fleet) {
+    assert!(released_at(&fleet.replica.state, &user(ADA)).unwrap().is_some());
+    check_stays_out(fleet);
 }
 
 pub(super) fn check_stays_out(mut fleet: Fleet) {
@@ -192,10 +158,9 @@ pub(super) fn check_stays_out(mut fleet: Fleet) {
     }
 }
 
-fn salvaged(level: FeatureLevel, [saved, lost, since]: [&[Step]; 3]) -> Fleet {
-    let mut fleet = after(level, saved, false);
+fn salvaged([saved, lost, since]: [&[Step]; 3]) -> Fleet {
+    let mut fleet = after(saved, false);
     let lost = fleet.losing(|fleet| follow(fleet, lost, false));
-    fleet.upgrade_in_steps();
     follow(&mut fleet, since, false);
     fleet.merge(&lost);
     fleet
@@ -210,53 +175,35 @@ fn a_lost_release_or_removal_holds_although_lists_have_taken_turns_before_its_sa
         [&[List(1), Release, Key(1), Undo(0)], &[List(1), Undo(0)]],
         [&[Release, List(2), List(1), Forget(2), List(0), Undo(1)], &[]],
     ];
-    for (level, [lost, since]) in LEVELS.into_iter().flat_map(|level| stories.map(|story| (level, story))) {
-        check_stays_out(salvaged(level, [&[List(0)], lost, since]));
+    for [lost, since] in stories {
+        check_stays_out(salvaged([&[List(0)], lost, since]));
     }
-    check_stays_out(salvaged(FeatureLevel::SUPPORTED, [&[List(0)], &[Remove], &[List(1), List(0), List(1)]]));
+    check_stays_out(salvaged([&[List(0)], &[Remove], &[List(1), List(0), List(1)]]));
 }
 
 #[test]
 fn a_lost_release_of_the_user_of_a_retired_machine_holds_under_her_other_name() {
     let lost = [Retire(true), Release, Retire(false)];
-    check_stays_out(salvaged(FeatureLevel::SUPPORTED, [&[SignIn], &lost, &[OtherName]]));
+    check_stays_out(salvaged([&[SignIn], &lost, &[OtherName]]));
 }
 
 proptest! {
     #[test]
-    fn the_upgrade_finds_every_leaver(first in beginning(), before in steps(4), later in steps(7)) {
-        let mut fleet = after(FeatureLevel::VERSION_0_2, &[first, before, vec![Release], later].concat(), false);
-        fleet.upgrade_in_steps();
-        check_has_left(FeatureLevel::VERSION_0_2, fleet);
+    fn no_undo_brings_a_leaver_back(first in beginning(), before in steps(4), later in steps(7)) {
+        let fleet = after(&[first, before, vec![Release], later].concat(), false);
+        check_has_left( fleet);
     }
 
     #[test]
     fn a_salvage_finds_every_leaver(
-        level in prop::sample::select(&LEVELS[..]),
         (first, before, later, since) in (beginning(), steps(4), steps(6), steps(4)),
     ) {
-        check_has_left(level, salvaged(level, [&first, &[before, vec![Release], later].concat(), &since]));
+        check_has_left( salvaged( [&first, &[before, vec![Release], later].concat(), &since]));
     }
 
     #[test]
     fn a_salvage_finds_every_removal(first in beginning(), later in steps(5), since in steps(6)) {
         let (saved, lost) = ([first, vec![List(0)]].concat(), [vec![Remove], later].concat());
-        check_stays_out(salvaged(FeatureLevel::SUPPORTED, [&saved, &lost, &since]));
+        check_stays_out(salvaged( [&saved, &lost, &since]));
     }
-}
-
-#[test]
-fn raising_level_13_keeps_the_time_since_which_releases_are_recorded() {
-    let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_3);
-    let since = |fleet: &Fleet| {
-        strongroom_domain::access::records::releases::recorded_since(&fleet.replica.state).unwrap()
-    };
-    let before = since(&fleet);
-    fleet.wait(1);
-    fleet.upgrade_in_steps();
-    assert_eq!(
-        strongroom_domain::state::features::feature_level(&fleet.replica.state).unwrap(),
-        FeatureLevel::SUPPORTED
-    );
-    assert_eq!(since(&fleet), before);
 }

@@ -9,7 +9,6 @@ use strongroom_domain::reports::kept::STEP_MACHINES;
 use strongroom_domain::reports::search::list::described_by;
 use strongroom_domain::reports::search::term::{Field, Needle};
 use strongroom_domain::state::StateExt as _;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing::{TestReplica, day};
 use strongroom_values::ids::Role;
 use strongroom_values::words::{FindingKind, ReasonKind, Status};
@@ -22,7 +21,7 @@ const TODAY: u64 = 2_000;
 
 /// Names in both cases, so that their order is not that of the ids. Many have reported at the same time.
 static FLEET: LazyLock<(Memory, Vec<Bundle>, Arc<KeptCensus>)> = LazyLock::new(|| {
-    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    let mut replica = TestReplica::new();
     replica.set_policy_on(1, r#"{"groups": {"berlin": ["BER-*"], "sevens": ["*7"]}}"#.to_owned());
     for number in 0..MACHINES {
         let mut report = report(0, day(TODAY - number * 7 % 45).0, (number % 31) as u8, (number % 11) as u8);
@@ -155,7 +154,7 @@ fn changes_behind_and_ahead_of_a_count_are_not_lost() {
 
 #[test]
 fn one_change_costs_one_machine_and_a_policy_costs_all_only_if_it_judges_otherwise() {
-    let (mut replica, mut follower) = (TestReplica::new(FeatureLevel::VERSION_0_2), Follower::default());
+    let (mut replica, mut follower) = (TestReplica::new(), Follower::default());
     bare_fleet().all::<MachineRecord>().unwrap().iter().for_each(|machine| replica.state.put(machine));
     let mut cost = |replica: &TestReplica| {
         let before = follower.keeper.changes();

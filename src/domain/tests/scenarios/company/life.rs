@@ -1,4 +1,4 @@
-//! Draws what happens in the company, day by day. It never sees the cluster, so every feature level meets the same life.
+//! Draws what happens in the company, day by day. It never sees the cluster, so a change of the rules meets the same life.
 
 use super::dice::Dice;
 use super::world::{

@@ -18,7 +18,6 @@ use strongroom_domain::machines::reported::{MachineReport, Merged};
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineFilter, MachineQuery, ReportKind, lookup};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, ChangeReader};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{escrow, identity, initialize, sealings};
@@ -48,7 +47,6 @@ impl Caller {
 
 pub struct Node {
     pub state: Memory,
-    pub level: FeatureLevel,
     pub now: Timestamp,
     index: u64,
     numbers: u128,
@@ -65,12 +63,12 @@ pub fn id(name: &str) -> MachineId {
 }
 
 impl Node {
-    pub fn new(level: FeatureLevel, tells_story: bool) -> Self {
+    pub fn new(tells_story: bool) -> Self {
         let (state, now) = (Memory::default(), Timestamp(FIRST_DAY * DAY_MS));
         let (mut node, by) =
-            (Self { state, level, now, index: 0, numbers: 0, tells_story }, Caller::staff(Role::Node, "1"));
+            (Self { state, now, index: 0, numbers: 0, tells_story }, Caller::staff(Role::Node, "1"));
         assert_eq!(node.send(&by, initialize(1)), Reply::Initialized);
-        assert_eq!(node.send(&by, Action::RaiseFeatureLevel(level)), Reply::FeatureLevel(level));
+
         node
     }
 
@@ -106,7 +104,7 @@ impl Node {
             (self.index, self.now.0) = (self.index + 1, self.now.0 + 1_000);
             command.at = self.now;
             let (logged, position) =
-                (command.stored(self.level).into_command(), LogPosition { term: 1, index: self.index });
+                (command.stored().into_command(), LogPosition { term: 1, index: self.index });
             let reply = logged.apply(&mut self.state, position).unwrap().reply;
             if self.tells_story {
                 let (what, answer) = (summary(&command.action), format!("{reply:?}"));
@@ -180,14 +178,10 @@ impl Node {
                 outcome(self.send(by, Action::NoteContact(vec![Contact { machine, at: report.at, digest }])));
         }
         if matches!(answer, None | Some(UploadOutcome::Taken { merged: Merged::Changed, .. })) {
-            let action: AnyAction = if self.level >= FeatureLevel::VERSION_0_3 {
-                Grown::Added(AddedAction::ReportAgent {
-                    report: Box::new(report),
-                    own: AgentReport::default(),
-                })
-            } else {
-                Action::ReportCompliance(vec![report]).into()
-            };
+            let action: AnyAction = Grown::Added(AddedAction::ReportAgent {
+                report: Box::new(report),
+                own: AgentReport::default(),
+            });
             answer = outcome(self.send(by, action));
         }
         matches!(answer, Some(UploadOutcome::Taken { rotation_owed_since: Some(_), .. }))
@@ -202,7 +196,6 @@ impl Node {
             person: none.clone(),
             cluster: none,
             always_approve: false,
-            level: self.level,
         };
         let asked = RevealRequest { by, key_id: key_id(number), user: None, reason: "x", at: self.now };
         !matches!(judge(&self.state, &grounds, &asked).unwrap().0, Disclosure::Denied { .. })
@@ -224,7 +217,7 @@ impl Node {
         line.iter().flat_map(|line| &line.kinds).map(|kind| kind.as_str()).collect()
     }
 
-    /// Goes back to `backup`, and salvages from the lost state all that this feature level can.
+    /// Goes back to `backup`, and salvages from the lost state  all that it can.
     pub fn restore_and_salvage(&mut self, backup: Memory, officer: &Caller) {
         let lost = std::mem::replace(&mut self.state, backup);
         let is_missing =
@@ -238,12 +231,11 @@ impl Node {
         if !keys.is_empty() {
             self.send(officer, Action::Salvage(keys));
         }
-        if self.level >= FeatureLevel::VERSION_0_3 {
-            let changes = Vec::from_iter(ChangeReader::all(&lost).flat_map(Result::unwrap));
-            for page in changes.chunks(CHANGES_PER_ENTRY_MAX) {
-                let action = AddedAction::SalvageChanges { changes: page.to_vec(), is_handed_over: false };
-                self.send(officer, Grown::Added(action));
-            }
+
+        let changes = Vec::from_iter(ChangeReader::all(&lost).flat_map(Result::unwrap));
+        for page in changes.chunks(CHANGES_PER_ENTRY_MAX) {
+            let action = AddedAction::SalvageChanges { changes: page.to_vec(), is_handed_over: false };
+            self.send(officer, Grown::Added(action));
         }
     }
 }

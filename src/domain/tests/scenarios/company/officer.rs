@@ -11,7 +11,6 @@ use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::command::{Action, Reply, Reveal};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_values::ids::{DeviceId, EnrolmentKeyId, MachineId, Role};
 use strongroom_values::key_state::KeyState;
 use uuid::Uuid;
@@ -77,8 +76,7 @@ impl Company {
         let Some(mut machine) = self.machine_of(world, pc) else { return false };
         // She types the name that the computer has today, and a node passes that on if it finds this machine alone.
         let typed = id(&world.computers[pc].host);
-        if self.node.level >= FeatureLevel::VERSION_0_3
-            && matches!(change, MachineChange::AddUser(_))
+        if matches!(change, MachineChange::AddUser(_))
             && find_by_name(&self.node.state, &typed).unwrap() == [machine.clone()]
         {
             machine = typed;

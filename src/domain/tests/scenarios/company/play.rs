@@ -8,7 +8,6 @@ use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::access::credentials::source::Subject;
 use strongroom_domain::command::{Action, Reply, SetPolicy};
 use strongroom_domain::latest::Credential;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::identity;
 use strongroom_values::ids::{Identity, RequestId, Role};
@@ -51,13 +50,13 @@ pub struct Company {
     seed: u64,
 }
 
-pub fn play(seed: u64, level: FeatureLevel, tells_story: bool) -> Tally {
-    play_until(DAYS, seed, level, tells_story).0.tally
+pub fn play(seed: u64, tells_story: bool) -> Tally {
+    play_until(DAYS, seed, tells_story).0.tally
 }
 
 /// The company and its world in the evening before the day `end`.
-pub fn play_until(end: Day, seed: u64, level: FeatureLevel, tells_story: bool) -> (Company, World) {
-    let (mut life, mut company) = (Life::new(seed), Company::new(seed, level, tells_story));
+pub fn play_until(end: Day, seed: u64, tells_story: bool) -> (Company, World) {
+    let (mut life, mut company) = (Life::new(seed), Company::new(seed, tells_story));
     for day in 0..end {
         let (deeds, world) = (life.live(day), &life.world);
         company.node.begin(day);
@@ -87,12 +86,12 @@ pub fn asker(world: &World, who: Who) -> Identity {
 }
 
 impl Company {
-    fn new(seed: u64, level: FeatureLevel, tells_story: bool) -> Self {
-        let mut node = Node::new(level, tells_story);
+    fn new(seed: u64, tells_story: bool) -> Self {
+        let mut node = Node::new(tells_story);
         let scope = EnrolmentScope::KnownMachines;
         let create = EnrolmentAction::CreateKey { id: ROLLOUT_KEY, scope, devices: 1_000, days: 365 };
         assert_eq!(node.send(&olga(), Action::Enrolment(create)), Reply::EnrolmentChanged);
-        let names_technician = level >= FeatureLevel::VERSION_0_3 && seed.is_multiple_of(2);
+        let names_technician = seed.is_multiple_of(2);
         if names_technician {
             let policy = r#"{"users": {"never": ["CORP\\tech"]}}"#.to_owned();
             assert_eq!(

@@ -1,6 +1,6 @@
 //! The figures of many seeds, and their table.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::causes::{Cause, Kind};
@@ -53,23 +53,16 @@ impl Tally {
     }
 }
 
-/// A column for each tally. The example is of the last one that has the cause.
-pub fn table(columns: &[(u32, &Tally)]) -> String {
-    let row = |cell: &dyn Fn(u32, &Tally) -> u64| {
-        String::from_iter(columns.iter().map(|(level, tally)| format!("{:8}", cell(*level, tally))))
-    };
-    let mut text = format!("{}  feature level\n", row(&|level, _| level.into()));
-    writeln!(text, "{}  days on which somebody should get a key", row(&|_, tally| tally.rightful_days))
-        .unwrap();
-    let causes = BTreeSet::from_iter(columns.iter().flat_map(|(_, tally)| tally.counts.keys()));
+/// The counts by measure and cause, each with an example.
+pub fn table(tally: &Tally) -> String {
+    let mut text = format!("{:8}  days on which somebody should get a key\n", tally.rightful_days);
     for measure in Measure::ALL {
-        writeln!(text, "\n{}  {measure:?}, in all", row(&|_, tally| tally.sum(measure, |_| true))).unwrap();
-        let faults = row(&|_, tally| tally.sum(measure, |cause| cause.kind == Kind::Fault));
-        writeln!(text, "{faults}  of these, faults").unwrap();
-        for key in causes.iter().filter(|(own, _)| *own == measure) {
-            let counts = row(&|_, tally| tally.counts.get(key).map_or(0, |(count, _)| *count));
-            let (_, (seed, day)) = columns.iter().rev().find_map(|(_, tally)| tally.counts.get(key)).unwrap();
-            writeln!(text, "{counts}  {} (seed {seed}, day {day})", key.1).unwrap();
+        writeln!(text, "\n{:8}  {measure:?}, in all", tally.sum(measure, |_| true)).unwrap();
+        writeln!(text, "{:8}  of these, faults", tally.sum(measure, |cause| cause.kind == Kind::Fault))
+            .unwrap();
+        for ((_, cause), (count, (seed, day))) in tally.counts.iter().filter(|((own, _), _)| *own == measure)
+        {
+            writeln!(text, "{count:8}  {cause} (seed {seed}, day {day})").unwrap();
         }
     }
     text

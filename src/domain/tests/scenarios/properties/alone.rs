@@ -12,7 +12,6 @@ use strongroom_domain::audit::journal::{DegradedAsk, DegradedReveal, JournalEntr
 use strongroom_domain::audit::{AuditEvent, AuditRecord, follow};
 use strongroom_domain::command::{Action, Command, Reply, Reveal, SetPolicy};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity};
@@ -98,7 +97,7 @@ fn desk(person: u8) -> Identity {
 
 impl Outage {
     fn begin() -> Self {
-        let cluster = TestReplica::new(FeatureLevel::DESK);
+        let cluster = TestReplica::new();
         let mut sim = Self { cluster, drawn: 0, minutes: 1_000, nodes: Vec::new() };
         let policy = SetPolicy { policy: POLICY.to_owned(), replaces: 0 };
         sim.commit(identity(Role::Officer, "olga"), Action::SetPolicy(policy));

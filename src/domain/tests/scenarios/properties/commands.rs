@@ -140,7 +140,7 @@ fn recover_cluster() -> impl Strategy<Value = Action> {
 }
 
 fn raise() -> impl Strategy<Value = Action> {
-    (1..7_u32).prop_map(|level| Action::RaiseFeatureLevel(FeatureLevel(level)))
+    (14..18_u32).prop_map(|level| Action::RaiseFeatureLevel(FeatureLevel(level)))
 }
 
 fn set_policy() -> impl Strategy<Value = Action> {

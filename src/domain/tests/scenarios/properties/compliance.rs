@@ -17,10 +17,9 @@ use strongroom_domain::machines::reported::{
 };
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Table;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::TestReplica;
-use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp};
 use strongroom_values::tally::DAY_MS;
 use strongroom_values::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, Status, VolumeKind,
@@ -156,7 +155,7 @@ trait Uploads {
     fn put(&mut self, stamp: Timestamp, reports: Vec<MachineReport>) -> Vec<Merged>;
     fn upload(&mut self, upload: &ReportUpload);
     fn states(&self, days: std::ops::Range<u64>) -> Vec<(u64, u8, StateAt)>;
-    fn known(&self) -> Vec<(Option<ComplianceRecord>, Vec<ComplianceChange>, Vec<UserName>)>;
+    fn known(&self) -> Vec<(Option<ComplianceRecord>, Vec<ComplianceChange>)>;
 }
 
 impl Uploads for TestReplica {
@@ -192,18 +191,13 @@ impl Uploads for TestReplica {
         (0..2).flat_map(of).collect()
     }
 
-    /// The newest report, the history and the users of each machine. The users in the newest report were seen
-    /// until its last confirmation, but the machine's row gets that time only with the next report.
-    fn known(&self) -> Vec<(Option<ComplianceRecord>, Vec<ComplianceChange>, Vec<UserName>)> {
+    /// The newest report and the history of each machine.
+    fn known(&self) -> Vec<(Option<ComplianceRecord>, Vec<ComplianceChange>)> {
         let known = |machine: u8| {
             let (state, id) = (&self.state, machine_id(machine));
             let record = lookup::compliance(state, &id).unwrap();
-            let mut machine = lookup::machine(state, &id).unwrap();
-            if let (Some(machine), Some(record)) = (&mut machine, &record) {
-                record.report.users.iter().for_each(|user| drop(machine.saw(user, record.at)));
-            }
-            let users = machine.map(|machine| machine.users).unwrap_or_default();
-            (record, lookup::compliance_changes(state, &id).unwrap(), users)
+
+            (record, lookup::compliance_changes(state, &id).unwrap())
         };
         (0..2).map(known).collect()
     }
@@ -239,11 +233,11 @@ fn merge_all(uploads: &[ReportUpload]) -> (ComplianceRecord, Vec<ComplianceChang
 proptest! {
     #[test]
     fn reports_in_any_order_and_repeated_lead_to_the_same_result((one, other) in in_two_orders(), size in 1..5_usize) {
-        let mut first = TestReplica::new(FeatureLevel::COMPLIANCE);
+        let mut first = TestReplica::new();
         for upload in &one {
             first.put(upload.stamp, vec![upload.report.clone()]);
         }
-        let mut second = TestReplica::new(FeatureLevel::COMPLIANCE);
+        let mut second = TestReplica::new();
         // All reports of a batch have one stamp.
         for batch in other.chunk_by(|a, b| a.stamp == b.stamp).flat_map(|same| same.chunks(size)) {
             second.put(batch[0].stamp, batch.iter().map(|upload| upload.report.clone()).collect());
@@ -328,9 +322,9 @@ proptest! {
     fn confirmations_and_reports_lead_to_the_same_result_when_runs_are_dropped(
         (one, other) in past_the_retention(), again in 900..1_900_u64,
     ) {
-        let mut confirmed = TestReplica::new(FeatureLevel::COMPLIANCE);
+        let mut confirmed = TestReplica::new();
         one.iter().for_each(|upload| confirmed.upload(upload));
-        let mut shuffled = TestReplica::new(FeatureLevel::COMPLIANCE);
+        let mut shuffled = TestReplica::new();
         other.iter().for_each(|upload| shuffled.upload(upload));
         prop_assert_eq!(confirmed.states(0..901), shuffled.states(0..901));
         // The next report may be a confirmation, or be sent whole.
@@ -353,11 +347,11 @@ proptest! {
 
     #[test]
     fn uploads_that_are_sent_whole_only_if_new_lead_to_the_same_result((one, other) in in_two_orders()) {
-        let mut whole = TestReplica::new(FeatureLevel::COMPLIANCE);
+        let mut whole = TestReplica::new();
         for upload in &one {
             whole.put(upload.stamp, vec![upload.report.clone()]);
         }
-        let mut thrifty = TestReplica::new(FeatureLevel::COMPLIANCE);
+        let mut thrifty = TestReplica::new();
         for upload in &other {
             thrifty.upload(upload);
         }

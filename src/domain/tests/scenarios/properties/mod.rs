@@ -9,17 +9,18 @@ mod rotation;
 
 use proptest::prelude::*;
 use strongroom_domain::audit::{AuditEvent, AuditRecord, Heads, follow};
+use strongroom_domain::command::filing::SealingRequest;
 use strongroom_domain::command::requests::{RequestRow, RequestSlot};
 use strongroom_domain::command::{
     Action, Command, Escrow, EscrowAnswer, Escrowed, ImportOutcome, Reply, SalvageOutcome, UploadOutcome,
 };
+use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
 use strongroom_domain::machines::reported::Merged;
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::{self, Operation};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Table;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::apply;
@@ -37,16 +38,22 @@ fn play(state: &mut Memory, index: u64, commands: &[Command]) -> Vec<Reply> {
         .collect()
 }
 
-/// Whether an action may change the state of a key in this way.
-fn may_follow(old: KeyState, new: KeyState, action: &Action, key: KeyId) -> bool {
+/// Whether an action may give the key `old` this new state. `rows` are those after the action.
+fn may_follow(rows: &Memory, old: &KeyRecord, new: KeyState, action: &Action) -> bool {
     use KeyState::{Active, Disclosed, Pending, Retired};
+    // A reveal discloses every key that has the secret.
+    let has_same_secret =
+        |id: KeyId| lookup::key(rows, id).unwrap().is_some_and(|shown| shown.fingerprint == old.fingerprint);
+    let is_seen = SecretRecord::read(rows, old.fingerprint).unwrap().seen_at.is_some();
+    let (key, old) = (old.id, old.state);
     match (old, new) {
         (old, new) if old == new => true,
         (Active, Disclosed) => match action {
-            Action::Reveal(reveal) => reveal.key_id == key,
+            Action::Reveal(reveal) => has_same_secret(reveal.key_id),
             Action::Reconcile(entry) => {
-                entry.what.reveal().is_some_and(|reveal| reveal.was_shown() && reveal.key_id == key)
+                entry.what.reveal().is_some_and(|reveal| reveal.was_shown() && has_same_secret(reveal.key_id))
             }
+            Action::Salvage(_) => is_seen,
             _ => false,
         },
         (Pending | Retired, Active | Disclosed) => match action {
@@ -77,12 +84,19 @@ fn repeated(mut reply: Reply, keys: &[KeyRecord]) -> Reply {
         });
         escrowed.key_id = same.map(|key| key.id).min().unwrap_or(escrowed.key_id);
     };
+    // A key that is not stored yet has the position of the entry that offers it.
+    let forget_positions = |requests: &mut [SealingRequest]| {
+        requests.iter_mut().for_each(|request| request.key.position.index = 0)
+    };
     match &mut reply {
         Reply::Escrowed(escrowed) => settle(escrowed),
+        Reply::NeedsSealing(requests) => forget_positions(requests),
         Reply::EscrowedMany(answers) => {
             for answer in answers {
-                if let EscrowAnswer::Escrowed(escrowed) = answer {
-                    settle(escrowed);
+                match answer {
+                    EscrowAnswer::Escrowed(escrowed) => settle(escrowed),
+                    EscrowAnswer::NeedsSealing(requests) => forget_positions(requests),
+                    _ => {}
                 }
             }
         }
@@ -178,10 +192,10 @@ proptest! {
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             for old in before {
                 let new = lookup::key(&state, old.id).unwrap().unwrap();
-                prop_assert!(may_follow(old.state, new.state, command.action.released().unwrap(), old.id), "{:?}", command.action);
+                prop_assert!(may_follow(&state, &old, new.state, command.action.released().unwrap()), "{} to {} by {:?}", old.state, new.state, command.action);
                 let KeyRecord { sealed, sealed_package, volume, .. } = new.clone();
                 let adopted = !matches!(command.action, Grown::Released(Action::Reseal(_)))
-                    && lookup::feature_level(&state).unwrap() >= FeatureLevel::NAMES;
+                    ;
                 if adopted {
                     // A package came later, or the device's own name for the volume.
                     prop_assert!(sealed_package.is_some() || old.sealed_package.is_none());
@@ -206,24 +220,16 @@ proptest! {
         for (escrow, answer) in escrows {
             let EscrowAnswer::Escrowed(escrowed) = answer else { continue };
             let key = lookup::key(&state, escrowed.key_id).unwrap().unwrap();
-            prop_assert_eq!(
-                (&key.machine, key.kind, key.fingerprint),
-                (&escrow.machine, escrow.kind, escrow.fingerprint)
-            );
-            // From this level on, all names of a volume count as one.
-            let knows_names = lookup::feature_level(&state).unwrap() >= FeatureLevel::NAMES;
-            prop_assert!(knows_names || key.volume == escrow.volume);
+            // An import is answered from the stored key even if that belongs to another computer.
+prop_assert_eq!((&key.machine, key.kind, key.fingerprint), (&escrowed.machine, escrow.kind, escrow.fingerprint));
+prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
+
             prop_assert!(escrow.sealed_package.is_none() || key.sealed_package.is_some());
             prop_assert_eq!((key.position, key.escrowed_at), (escrowed.position, escrowed.at));
 
-            let query = lookup::Query { machine: Some(escrow.machine.clone()), ..Default::default() };
+            let query = lookup::Query { machine: Some(key.machine.clone()), ..Default::default() };
             let found = lookup::find(&state, &query).unwrap();
             prop_assert!(found.keys.iter().any(|found| found.key == key));
-            if escrow.user.is_some() {
-                let query = lookup::Query { user: escrow.user.clone(), ..Default::default() };
-                let found = lookup::find(&state, &query).unwrap();
-                prop_assert!(found.keys.iter().any(|found| found.key == key));
-            }
         }
     }
 
@@ -231,7 +237,6 @@ proptest! {
     fn a_new_secret_is_stored_only_under_the_current_data_key(commands in commands()) {
         let mut state = Memory::new();
         for (index, command) in (1..).zip(&commands) {
-            let guarded = lookup::feature_level(&state).unwrap() >= FeatureLevel::DEPARTURES;
             let current = lookup::keyring(&state).unwrap().map(|keyring| keyring.current_key_version);
             let before = state.clone();
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
@@ -240,10 +245,10 @@ proptest! {
                 match answer {
                     EscrowAnswer::Escrowed(escrowed) if !escrowed.already_escrowed => {
                         new += 1;
-                        prop_assert!(!guarded || Some(escrow.sealed.key_version) == current);
+                        prop_assert!( Some(escrow.sealed.key_version) == current);
                     }
                     EscrowAnswer::OldDataKey { current: newer } => {
-                        prop_assert!(guarded && Some(newer) == current && escrow.sealed.key_version < newer);
+                        prop_assert!( Some(newer) == current && escrow.sealed.key_version < newer);
                     }
                     _ => {}
                 }

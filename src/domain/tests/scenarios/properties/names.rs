@@ -9,7 +9,6 @@ use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::machines::reported::{MachineReport, VolumeReport};
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing::{self, TestReplica};
 use strongroom_values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 use uuid::Uuid;
@@ -60,7 +59,7 @@ fn id(key: u8) -> KeyId {
 }
 
 fn cluster() -> TestReplica {
-    let mut cluster = TestReplica::new(FeatureLevel::SUPPORTED);
+    let mut cluster = TestReplica::new();
     let set = SetPolicy { policy: POLICY.to_owned(), replaces: 0 };
     assert_eq!(cluster.apply_next(Role::Officer, Action::SetPolicy(set)), Reply::PolicySet { version: 1 });
     cluster

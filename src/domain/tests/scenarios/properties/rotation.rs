@@ -9,7 +9,6 @@ use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::PENDING_PER_VOLUME_MAX;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup::{self, Query};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity, machine};
 use strongroom_values::ids::{KeyId, Role, Timestamp};
@@ -81,10 +80,10 @@ struct RotatingDevice {
 }
 
 impl RotatingDevice {
-    /// Both volumes are encrypted, with keys that were escrowed as older releases do.
+    /// Both volumes are encrypted, with keys that were escrowed as active.
     fn begin() -> Self {
         let mut sim = Self {
-            replica: TestReplica::new(FeatureLevel::DESK),
+            replica: TestReplica::new(),
             drawn: 0,
             sent: Vec::new(),
             volumes: Default::default(),
@@ -251,13 +250,18 @@ proptest! {
         for volume in &sim.volumes {
             prop_assert_eq!(sim.key(volume.protectors[0]).state, KeyState::Active);
         }
-        // Late requests do not change that.
+        // Late requests do not change that. Only a late confirmation of a replaced key may make a rotation due again, because
+        // it looks like that of a clone.
+        let mut is_back_in_use = false;
         for command in sim.sent.clone() {
             let reply = sim.apply(&command);
             let replaced = matches!(&reply, Reply::Refused(Refusal::Conflict(why)) if why.contains("was replaced"));
             let expected = matches!(reply, Reply::Escrowed(_) | Reply::KeyConfirmed(_)) || replaced;
             prop_assert!(expected, "{:?}", reply);
-            if !matches!(command.action, Grown::Released(Action::EscrowPending(_))) {
+            if let Reply::KeyConfirmed(confirmed) = &reply {
+                is_back_in_use |= sim.revealed.contains(&confirmed.key_id);
+            }
+            if !is_back_in_use && !matches!(command.action, Grown::Released(Action::EscrowPending(_))) {
                 prop_assert_eq!(sim.machine().rotation_owed_since, None);
             }
         }

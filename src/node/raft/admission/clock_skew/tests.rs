@@ -3,7 +3,6 @@ use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::growth::Grown;
-use strongroom_domain::testing::logged;
 use strongroom_store::format;
 use strongroom_values::ids::{KeyId, RequestId};
 use tokio::time::Instant;
@@ -123,7 +122,7 @@ async fn the_leader_replaces_a_timestamp_from_the_future() {
     let forward = async |ahead_ms: u64| {
         let at = Timestamp(crate::raft::now().0 + ahead_ms);
         let forwarded =
-            Forwarded::decode(format::encode(&logged(&command(&leader.node, at))).into()).unwrap();
+            Forwarded::decode(format::encode(&command(&leader.node, at).stored()).into()).unwrap();
         leader.node.commit_forwarded(forwarded).await.unwrap();
         last_stamp(&leader.node).0
     };

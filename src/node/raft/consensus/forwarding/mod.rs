@@ -17,7 +17,6 @@ use strongroom_replication::replica::member_client;
 use strongroom_store::format;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::NodeId;
-use strongroom_values::refusal::Refusal;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -65,9 +64,9 @@ impl Consensus {
         let Forwarded { command, encoded } = forwarded;
         let (kind, source, is_routine) =
             (command.action.kind(), command.source.node, command.action.is_routine());
-        let (requires, permit) = (command.required_level(), self.memory_permit(encoded.len())?);
+        let permit = self.memory_permit(encoded.len())?;
         let batching = if is_routine { Batching::Always } else { Batching::Never };
-        let proposal = Proposal { command: Arc::new(command), encoded, batching, requires, permit };
+        let proposal = Proposal { command: Arc::new(command), encoded, batching, permit };
         let committed = timeout(PROPOSE_TIMEOUT, self.commit(proposal)).await;
         let committed = committed.map_err(|_| NodeError::Unconfirmed(PROPOSE_TIMEOUT))??;
         let index = committed.position.index;
@@ -81,37 +80,25 @@ impl Consensus {
     }
 
     /// Forwards a proposal to `leader`.
-    pub(super) async fn forward(
-        &self,
-        leader: NodeId,
-        proposal: Proposal,
-    ) -> Result<Attempt<Committed>, NodeError> {
-        let Proposal { encoded, batching, requires, permit, .. } = proposal;
-        // If the feature level may not allow the command yet, the leader first asks all members what they
-        // support. Other commands must not wait for that.
-        let batching = if self.is_allowed(requires)? { batching } else { Batching::Never };
+    pub(super) async fn forward(&self, leader: NodeId, proposal: Proposal) -> Attempt<Committed> {
+        let Proposal { encoded, batching, permit, .. } = proposal;
         attempt(self.core.forwarding.commit(leader, encoded, permit, batching).await)
     }
 }
 
 /// Interprets the leader's answer to a forwarded command.
-fn attempt(outcome: ForwardingOutcome) -> Result<Attempt<Committed>, NodeError> {
+fn attempt(outcome: ForwardingOutcome) -> Attempt<Committed> {
     match outcome {
-        Ok(committed) => Ok(Attempt::Done(committed)),
-        // The domain refused the command before it was in the log. That is final,
-        // as for the leader's own clients.
-        Err(status) if status.code() == Code::AlreadyExists => {
-            Err(Refusal::Conflict(status.message().to_owned()).into())
-        }
+        Ok(committed) => Attempt::Done(committed),
         // The leader may have failed after it has appended the entry.
         Err(status) if status.code() == Code::Internal => {
             tracing::debug!(
                 status = status_text(&status),
                 "the cluster's leader gave no valid answer to a forwarded request"
             );
-            Ok(Attempt::Unknown)
+            Attempt::Unknown
         }
-        Err(status) => Ok(refused_or(status, Attempt::Unknown)),
+        Err(status) => refused_or(status, Attempt::Unknown),
     }
 }
 

@@ -1,7 +1,6 @@
 use futures_util::future::join_all;
 use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::command::{Action, Command, Escrow, Reply};
-use strongroom_domain::testing::logged;
+use strongroom_domain::command::{Action, Command, Escrow, Reply, SetPolicy};
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use strongroom_values::ids::{KeyId, RequestId};
 use strongroom_values::sealed::{Fingerprint, Sealed};
@@ -35,19 +34,19 @@ fn escrow(through: NodeId, number: u128) -> Command {
         kind: SecretKind::BitlockerPassword,
         sealed: Sealed { key_version: 1, nonce: [7; 12], ciphertext: vec![7; 71] },
         sealed_package: None,
-        fingerprint: Fingerprint([7; 32]),
+        fingerprint: Fingerprint([number as u8; 32]),
         user: None,
     };
     routine(through, Action::Escrow(escrow))
 }
 
-/// A command that needs a higher feature level than the cluster has.
-fn too_new(through: NodeId) -> Command {
-    routine(through, Action::ImportMachines(Vec::new()))
+/// A command that the rules refuse: an importer does not set the policy.
+fn forbidden(through: NodeId) -> Command {
+    routine(through, Action::SetPolicy(SetPolicy { policy: "{}".to_owned(), replaces: 0 }))
 }
 
 fn body(command: &Command) -> Bytes {
-    format::encode(&logged(command)).into()
+    format::encode(&command.stored()).into()
 }
 
 /// Number of `ProposeMany` calls that `node` has answered.
@@ -62,20 +61,18 @@ fn batches_answered(node: &Node) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_of_many_callers_share_calls_and_each_gets_its_own_outcome() {
-    let fixture = Fixture::configured(3, "[upgrade]\nhold_feature_level = 2\n");
+    let fixture = Fixture::new(3);
     let [first, second, third] = fixture.three().await;
     until("node 2 knows the leader", || second.node.leader_in_contact() == Some(1)).await;
 
     let proposed = (0..200).map(|number| {
         let node = second.node.clone();
-        let command = if number % 50 == 49 { too_new(2) } else { escrow(2, number) };
+        let command = if number % 50 == 49 { forbidden(2) } else { escrow(2, number) };
         async move { node.propose(&command).await }
     });
     for (number, outcome) in (0..).zip(join_all(proposed).await) {
         match outcome {
-            Err(NodeError::Refused(Refusal::Conflict(why))) if number % 50 == 49 => {
-                assert!(why.contains("feature level 4"), "{why}");
-            }
+            Ok(Committed { reply: Reply::Refused(_), .. }) if number % 50 == 49 => {}
             Ok(Committed { reply: Reply::Escrowed(escrowed), .. }) if number % 50 != 49 => {
                 assert_eq!(escrowed.key_id, KeyId(Uuid::from_u128(number)));
             }
@@ -132,9 +129,9 @@ async fn an_answer_that_was_cut_off_leaves_the_outcome_unknown() {
     let status =
         PeerServiceClient::new(cut_off).propose_many(ProposeManyRequest::default()).await.unwrap_err();
     assert_eq!(status.code(), Code::Internal, "the code that tonic reports: {status}");
-    assert!(matches!(attempt(Err(call_error(status))), Ok(Attempt::Unknown)));
+    assert!(matches!(attempt(Err(call_error(status))), Attempt::Unknown));
     let refused = Status::resource_exhausted("overloaded");
-    assert!(matches!(attempt(Err(refused)), Ok(Attempt::Refused(_))), "nothing was written");
+    assert!(matches!(attempt(Err(refused)), Attempt::Refused(_)), "nothing was written");
 }
 
 /// A refusal by the leader means that nothing was done, so a damaged answer must not look like one.

@@ -12,10 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::apply::too_new;
 use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::latest::{Answer, Denial};
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::format;
 use strongroom_values::ids::{LogPosition, NodeId};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -26,7 +24,6 @@ pub use super::forwarding::Forwarded;
 use super::log_writer::Undecided;
 use crate::metrics::ProposalOutcome;
 use crate::raft::admission::clock_skew::is_credible;
-use crate::raft::admission::feature_level;
 use crate::raft::error::NodeError;
 use strongroom_replication::group_commit::{Batching, MemoryPermit};
 use strongroom_replication::sequencer::WriteError;
@@ -82,8 +79,6 @@ pub(super) struct Proposal {
     /// The same, as it is forwarded.
     pub(super) encoded: Bytes,
     pub(super) batching: Batching,
-    /// The feature level that the command needs.
-    pub(super) requires: FeatureLevel,
     pub(super) permit: MemoryPermit,
 }
 
@@ -104,9 +99,8 @@ impl Consensus {
     ///
     /// # Errors
     /// - Nothing was written: [`NodeError::NoQuorum`] after [`PROPOSE_TIMEOUT`],
-    ///   [`NodeError::Declined`] if the leader refuses, [`NodeError::Refused`] if the domain refuses,
-    ///   [`NodeError::Overloaded`], [`NodeError::DiskFull`], and [`NodeError::Clock`] if this node's
-    ///   clock, which stamped the command, is wrong.
+    ///   [`NodeError::Declined`] if the leader refuses, [`NodeError::Overloaded`], [`NodeError::DiskFull`], and
+    ///   [`NodeError::Clock`] if this node's clock, which stamped the command, is wrong.
     /// - [`NodeError::Unconfirmed`]: the command may still take effect. Repeating it
     ///   with the same request id is safe.
     pub fn propose<'a>(
@@ -166,9 +160,9 @@ impl Consensus {
         }
         self.core.disk_space.check(&command.action)?;
         let batching = if command.action.is_routine() { Batching::WhenBusy } else { Batching::Never };
-        let (encoded, requires) = (encode(&command), command.required_level());
+        let encoded = encode(&command);
         let permit = self.memory_permit(encoded.len())?;
-        Ok(Proposal { command: Arc::new(command.into_owned()), encoded, batching, requires, permit })
+        Ok(Proposal { command: Arc::new(command.into_owned()), encoded, batching, permit })
     }
 
     /// Reserves memory for a command of `bytes`.
@@ -182,7 +176,7 @@ impl Consensus {
     /// Commits a proposal at `leader`, which may be this node.
     async fn commit_at(&self, leader: NodeId, proposal: Proposal) -> Result<Attempt<Committed>, NodeError> {
         if leader != self.options().id {
-            return self.forward(leader, proposal).await;
+            return Ok(self.forward(leader, proposal).await);
         }
         // A comparison follows soon. If the clock is wrong, the next leader replaces the timestamp.
         if !self.core.clock.is_trusted() {
@@ -200,7 +194,7 @@ impl Consensus {
 
     /// Commits a proposal as the leader.
     pub(super) async fn commit(&self, proposal: Proposal) -> Result<Committed, NodeError> {
-        let Proposal { mut command, encoded, batching, requires, permit } = proposal;
+        let Proposal { mut command, encoded, batching, permit } = proposal;
         // The decision would be made on this node's state, which is wrong.
         if let Some(why) = self.quarantine() {
             return Err(NodeError::Quarantined(why));
@@ -213,7 +207,6 @@ impl Consensus {
         if self.quorum_age().is_none_or(|age| age > fresh) {
             return Err(NodeError::NoQuorum(fresh));
         }
-        self.check_allowed(requires).await?;
         // A leader whose own clock is wrong cannot judge the timestamp.
         let now = self.core.clock.now();
         if !is_credible(command.at, now) && self.clock_fault().is_none() {
@@ -225,25 +218,6 @@ impl Consensus {
         let committed = outcome_of(self.core.write_queue.submit(undecided, permit, batching).await, fresh)?;
         self.options().metrics.raft.commit.observe(began.elapsed());
         Ok(committed)
-    }
-
-    /// Refuses a command that the cluster's feature level does not allow: a member of an older release
-    /// could not read its rows. Apply checks again.
-    async fn check_allowed(&self, requires: FeatureLevel) -> Result<(), NodeError> {
-        if self.is_allowed(requires)? {
-            return Ok(());
-        }
-        // A new leader may not have applied the entry that raised the level.
-        self.confirm_and_apply().await?;
-        // The last member may have joined or been upgraded just now: do not wait for the periodic check.
-        feature_level::raise_if_supported_now(self).await?;
-        let allowed = self.feature_level()?;
-        if requires <= allowed { Ok(()) } else { Err(too_new(requires, allowed).into()) }
-    }
-
-    /// Whether the feature level that this replica has applied allows commands that need `requires`.
-    pub(super) fn is_allowed(&self, requires: FeatureLevel) -> Result<bool, NodeError> {
-        Ok(requires == FeatureLevel::FIRST || requires <= self.feature_level()?)
     }
 
     /// Calls `ask` with the current leader, again and again, until an attempt is done,
@@ -321,7 +295,7 @@ impl Consensus {
 
 /// A command as a node forwards it.
 pub(super) fn encode(command: &Command) -> Bytes {
-    format::encode(&command.stored(FeatureLevel::SUPPORTED)).into()
+    format::encode(&command.stored()).into()
 }
 
 /// The outcome of a write that has `waited` so long.

@@ -2,7 +2,6 @@ use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::state::growth::Grown;
 use strongroom_values::ids::{Identity, KeyId, RequestId};
-use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
 use super::*;
@@ -24,14 +23,9 @@ fn reveal(through: &Node, by: &str) -> Command {
 /// If a node took a refusal for the lack of a quorum, it would reveal the key by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refusal_by_the_leader_is_not_reported_as_a_missing_quorum() {
-    let fixture = Fixture::configured(3, "[upgrade]\nhold_feature_level = 2\n");
+    let fixture = Fixture::new(3);
     let [first, second, third] = fixture.three().await;
     until("node 2 knows the leader", || second.node.leader_in_contact() == Some(1)).await;
-
-    let end_user = reveal(&second.node, "spiffe://test/self-service/CORP/dora");
-    let answer = second.node.propose(&end_user).await;
-    let Err(NodeError::Refused(Refusal::Conflict(why))) = &answer else { panic!("{answer:?}") };
-    assert!(why.contains("feature level 3"), "{why}");
 
     // The leader has no memory left for commands.
     let held = first.node.core.proposals.acquire_many(u32::try_from(PROPOSALS_MAX_KIB).unwrap()).await;

@@ -1,4 +1,4 @@
-//! Commits batches of commands while this node leads: [decides](decide) them on its state and its log, and has the
+//! Commits batches of commands while this node leads: [decides](super::decide) them on its state and its log, and has the
 //! [sequencer](strongroom_replication::sequencer) append the result.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use strongroom_store::StoreError;
 use strongroom_values::ids::LogPosition;
 
 use super::Committed;
-use super::decide::decide;
+use super::decide::{Rules, decide_by};
 use strongroom_replication::Replica;
 use strongroom_replication::group_commit::{Batched, GroupCommit};
 use strongroom_replication::sequencer::{Draft, WriteError};
@@ -45,11 +45,15 @@ pub(super) type WriteQueue = GroupCommit<Undecided, Result<Committed, WriteError
 #[derive(Clone)]
 pub(super) struct LogWriter {
     replica: Replica,
+    rules: Rules,
 }
 
 impl LogWriter {
     pub fn new(replica: Replica) -> Self {
-        Self { replica }
+        let rules: Rules = Command::apply;
+        #[cfg(test)]
+        let rules = tests::RULES.try_with(|other| *other).unwrap_or(rules);
+        Self { replica, rules }
     }
 
     /// Starts the duty that writes batches.
@@ -100,11 +104,11 @@ impl LogWriter {
             return Err(WriteError::NotLeader(None));
         }
         let commands = Vec::from_iter(batch.iter().map(|undecided| undecided.command.clone()));
-        let storage = self.replica.storage().clone();
+        let (storage, rules) = (self.replica.storage().clone(), self.rules);
         let work = move || {
             let Some(view) = storage.state_after(last)? else { return Ok(Draft::Behind) };
             let (decision, answers) =
-                decide(&view, LogPosition { index: last.index + 1, ..last }, &commands)?;
+                decide_by(rules, &view, LogPosition { index: last.index + 1, ..last }, &commands)?;
             Ok::<_, StateError>(Draft::Decided(decision, answers))
         };
         let is_short =

@@ -150,6 +150,12 @@ impl DegradedReveals {
         spawn_blocking(move || reveals.store_copies(sender, entries)).await.map_err(|_| stopping())?
     }
 
+    /// Whether this node's state proves that an entry is recorded. That of a quarantined node may be wrong, and that of a
+    /// node that waits for an upgrade may not last.
+    fn has_valid_state(&self) -> bool {
+        self.consensus.quarantine().is_none() && !self.consensus.waiting().holds()
+    }
+
     fn store_copies(&self, sender: NodeId, entries: Vec<JournalEntry>) -> Result<(), NodeError> {
         let view = self.consensus.view()?;
         let Some(cluster) = lookup::cluster(&view)? else {
@@ -186,9 +192,7 @@ impl DegradedReveals {
         }
         let mut waiting = Vec::new();
         for entry in entries {
-            // The state of a quarantined node may be wrong, and so does not prove that an entry is recorded.
-            let is_recorded =
-                self.consensus.quarantine().is_none() && lookup::reconciled(&view, &entry)?.is_some();
+            let is_recorded = self.has_valid_state() && lookup::reconciled(&view, &entry)?.is_some();
             match check_entry(&entry, &cluster.name) {
                 Ok(()) if is_recorded => {}
                 Ok(()) => waiting.push(entry),
@@ -314,10 +318,9 @@ impl JournalReconciler {
         if journal.is_empty() {
             self.copies.clear();
         }
-        // The state of a quarantined or removed node does not prove that an entry is recorded. Such a node
-        // only sends its entries to the others.
+        // A node without a valid state only sends its entries to the others.
         let is_removed = consensus.removal().reason().is_some();
-        let has_valid_state = consensus.quarantine().is_none() && !is_removed;
+        let has_valid_state = self.reveals.has_valid_state() && !is_removed;
         let compared = if has_valid_state { self.replace_forked_journal().await } else { Ok(()) };
         let outcome = match self.leader_since {
             _ if journal.is_empty() => Ok(()),

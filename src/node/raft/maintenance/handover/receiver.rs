@@ -42,7 +42,7 @@ impl Consensus {
             return Err(Invalid::new("request", expected).into());
         }
         let mut keys = keys.iter().map(|key| format::decode(key)).collect::<Result<Vec<SalvagedKey>, _>>()?;
-        // At no feature level may a stolen node name users.
+        // A stolen node must not name users.
         keys.iter_mut().for_each(|found| found.seen.clear());
         let mut changes =
             changes.iter().map(|change| LostChange::from_bytes(change)).collect::<Result<Vec<_>, _>>()?;

@@ -13,7 +13,6 @@ use uuid::Uuid;
 use super::super::error::NodeError;
 use super::Membership;
 use super::refused::Refused;
-use crate::raft::admission::feature_level::supported_by;
 use crate::seal::is_recipient;
 use strongroom_replication::network::peers::describe_at;
 use strongroom_replication::types::Member;
@@ -108,7 +107,7 @@ pub(super) fn check_candidate(
              create a separate cluster on it, run `strongroom init` there again",
         );
     }
-    let supported = supported_by(&status);
+    let supported = FeatureLevel(status.feature_level);
     if supported < register.level {
         return refused(
             format!(

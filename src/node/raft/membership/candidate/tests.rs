@@ -26,7 +26,7 @@ fn record(id: NodeId) -> NodeRecord {
 fn register() -> NodeRegister {
     NodeRegister {
         cluster: ClusterId(CLUSTER),
-        level: FeatureLevel(2),
+        level: FeatureLevel(16),
         nodes: (1..=4).map(record).collect(),
         departed: vec![DepartedNode { id: 4, at: Timestamp(2) }],
     }
@@ -38,7 +38,7 @@ fn waiting(id: NodeId) -> DescribeResponse {
         id,
         peer_address: format!("n{id}:7421"),
         api_address: format!("n{id}:7420"),
-        feature_level: 2,
+        feature_level: 16,
         ..NodeStatus::default()
     };
     DescribeResponse {
@@ -106,8 +106,7 @@ fn a_node_of_another_cluster_or_with_a_log_of_its_own_is_refused() {
 
 #[test]
 fn a_release_that_does_not_support_the_feature_level_is_refused() {
-    refused(&with_status(waiting(5), |status| status.feature_level = 1), "feature level 1");
-    refused(&with_status(waiting(5), |status| status.feature_level = 0), "feature level 1");
+    refused(&with_status(waiting(5), |status| status.feature_level = 15), "supports feature level 15");
 }
 
 #[test]

@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::state::features::FeatureLevel;
 use strongroom_values::ids::NodeId;
 
 use super::refused::Refused;
@@ -60,7 +59,7 @@ pub fn failure_tolerance(voters: usize) -> u32 {
 }
 
 /// The health of a member, as the leader sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MemberHealth {
     /// The member answers.
     pub reachable: bool,
@@ -73,16 +72,6 @@ pub struct MemberHealth {
     /// The member's log has lost entries. It does not vote until it has them again,
     /// whatever the leader believes it has.
     pub in_doubt: bool,
-    /// Highest feature level that the member supports, if it answers.
-    pub supports: FeatureLevel,
-}
-
-impl Default for MemberHealth {
-    /// A member that does not answer.
-    fn default() -> Self {
-        let supports = FeatureLevel::FIRST;
-        Self { reachable: false, lag: 0, unapplied: 0, draining: false, in_doubt: false, supports }
-    }
 }
 
 impl MemberHealth {
@@ -113,8 +102,6 @@ pub struct ClusterState {
     pub registered: BTreeSet<NodeId>,
     /// Nodes that were removed.
     pub departed: BTreeSet<NodeId>,
-    /// The feature level of the cluster.
-    pub level: FeatureLevel,
 }
 
 /// A requested change, with each address replaced by the id of the node that answers there.
@@ -180,9 +167,6 @@ pub fn plan(
         ResolvedChange::Remove(node) | ResolvedChange::Replace { old: node, .. } => Some(node),
         _ => None,
     };
-    if let Some(removed) = removed {
-        check_level(cluster, removed)?;
-    }
     let mut warnings = Vec::new();
     if before.voters != after.voters {
         check_count(before.voters.len(), after.voters.len(), any_voter_count)?;
@@ -478,33 +462,6 @@ fn no_successor(cluster: &ClusterState) -> Refused {
         ),
         "first bring another voting node back online, or add one",
     )
-}
-
-/// Checks that every remaining member can apply the command that records a removal. The removed node is not
-/// checked: it may be gone, and then removing it is the only way forward.
-fn check_level(cluster: &ClusterState, removed: NodeId) -> Result<(), Refused> {
-    if cluster.level >= FeatureLevel::DEPARTURES {
-        return Ok(());
-    }
-    let mut remaining =
-        cluster.health.iter().filter(|(node, _)| cluster.members.contains(**node) && **node != removed);
-    let obstacle = remaining.find_map(|(node, health)| match health {
-        MemberHealth { reachable: false, .. } => Some(format!("node {node} cannot be reached")),
-        MemberHealth { supports, .. } if *supports < FeatureLevel::DEPARTURES => {
-            Some(format!("node {node} supports only level {supports}"))
-        }
-        _ => None,
-    });
-    let Some(obstacle) = obstacle else { return Ok(()) };
-    Err(Refused::conflict(
-        format!(
-            "a node cannot be removed until the cluster's upgrade is complete (this needs feature level \
-             {}, but the cluster is at level {}): {obstacle}",
-            FeatureLevel::DEPARTURES,
-            cluster.level
-        ),
-        "upgrade and start all remaining nodes, then try again",
-    ))
 }
 
 fn check_count(before: usize, after: usize, any_voter_count: bool) -> Result<(), Refused> {

@@ -3,15 +3,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::raft::membership::refused::Obstacle;
 
-const UNREACHABLE: MemberHealth = MemberHealth {
-    reachable: false,
-    lag: 0,
-    unapplied: 0,
-    draining: false,
-    in_doubt: false,
-    supports: FeatureLevel(1),
-};
-const HEALTHY: MemberHealth = MemberHealth { reachable: true, supports: FeatureLevel(2), ..UNREACHABLE };
+const UNREACHABLE: MemberHealth =
+    MemberHealth { reachable: false, lag: 0, unapplied: 0, draining: false, in_doubt: false };
+const HEALTHY: MemberHealth = MemberHealth { reachable: true, ..UNREACHABLE };
 const LAGGING: MemberHealth =
     MemberHealth { lag: LAG_MAX_ENTRIES + 1, unapplied: LAG_MAX_ENTRIES + 1, ..HEALTHY };
 /// Has received all entries but not applied them.
@@ -29,7 +23,6 @@ fn cluster(voters: &[NodeId], learners: &[NodeId]) -> ClusterState {
         health: all.iter().map(|node| (*node, HEALTHY)).collect(),
         registered: all,
         departed: BTreeSet::new(),
-        level: FeatureLevel(2),
     }
 }
 
@@ -270,19 +263,6 @@ fn the_leadership_goes_only_to_a_healthy_voter() {
     refused(&cluster(&[1], &[]), ResolvedChange::Transfer(None), "no other voting node");
 }
 
-#[test]
-fn remaining_members_must_support_the_removal_and_the_removed_node_need_not() {
-    let old = |state, node| with(state, node, MemberHealth { supports: FeatureLevel(1), ..HEALTHY });
-    let first = ClusterState { level: FeatureLevel(1), ..cluster(&[1, 2, 3, 4], &[]) };
-    assert_eq!(voters_after(&first, ResolvedChange::Remove(4), false), [1, 2, 3], "the level can be raised");
-    refused(&old(first.clone(), 2), ResolvedChange::Remove(4), "node 2 supports only level 1");
-    assert_eq!(
-        voters_after(&with(first.clone(), 4, UNREACHABLE), ResolvedChange::Remove(4), false),
-        [1, 2, 3]
-    );
-    assert_eq!(voters_after(&old(first, 4), ResolvedChange::Remove(4), false), [1, 2, 3]);
-}
-
 fn any_change() -> impl Strategy<Value = ResolvedChange> {
     let node = 1..10u64;
     prop_oneof![
@@ -309,7 +289,6 @@ fn any_health() -> impl Strategy<Value = MemberHealth> {
             unapplied: unapplied.max(lag),
             draining,
             in_doubt,
-            supports: FeatureLevel(2),
         },
     )
 }

@@ -74,7 +74,7 @@ fn nobody_escalates_beyond_their_role_or_the_kinds_of_the_policy() {
     let escalate = || Grown::Added(AddedAction::Escalate(for_user(BEN)));
     fleet.is_refused(&desk(), escalate(), "of kind");
     fleet.is_refused(&ann(), escalate(), "may not reveal");
-    fleet.is_refused(&staff(Role::SelfService, "corp/ben"), escalate(), "no key of this id");
+    fleet.is_refused(&staff(Role::SelfService, "corp/ben"), escalate(), "no key with this ID");
 }
 
 #[test]
@@ -83,11 +83,11 @@ fn an_officer_lifts_the_block_of_somebody_else() {
     fleet.escrow(&named("PC-1"), 1, Some(ADA));
     let (desk, lift) =
         (staff(Role::Helpdesk, "ann"), || Grown::Added(AddedAction::LiftBlock(r" CORP\Ann ".to_owned())));
-    fleet.is_refused(&bob(), lift(), "nobody of that name is blocked");
+    fleet.is_refused(&bob(), lift(), "no account with that name is blocked");
     (0..DENIALS_PER_HOUR_MAX)
         .for_each(|_| fleet.is_refused(&desk, Action::Reveal(for_user(BEN)), "not on record"));
-    fleet.is_refused(&desk, Action::Reveal(for_user(ADA)), "not looked at");
-    fleet.is_refused(&ann(), lift(), "their own");
+    fleet.is_refused(&desk, Action::Reveal(for_user(ADA)), "your account is blocked");
+    fleet.is_refused(&ann(), lift(), "your own account");
     fleet.does(&bob(), lift());
     fleet.does(&desk, Action::Reveal(for_user(ADA)));
 }

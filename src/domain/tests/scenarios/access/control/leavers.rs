@@ -156,7 +156,7 @@ fn only_the_account_that_has_ended_enables_its_person_again() {
         // The first run must leave no link by which the second one succeeds.
         for _run in 0..2 {
             let answer = fleet.answer(&directory(), import_of(vec![account(other, true)]));
-            assert!(format!("{answer:?}").contains("this may be another one"), "{answer:?}");
+            assert!(format!("{answer:?}").contains("may describe a different person"), "{answer:?}");
             assert!(fleet.gets(ADA).is_empty());
         }
         fleet.import_account(ended, true);

@@ -109,14 +109,14 @@ fn a_grant_covers_only_the_list_that_was_seen_and_only_for_its_sender() {
     let [first, second, again] =
         ["PC-1", "PC-2", "PC-1"].map(|machine| fleet.waits(&desk(), ask(&[machine])));
     assert_eq!(again, second);
-    fleet.is_refused(&bob(), grant(first), "has grown");
+    fleet.is_refused(&bob(), grant(first), "were added to that request");
     fleet.does(&bob(), grant(second));
     assert_eq!(fleet.waits(&desk(), ask(&["PC-3"])), second);
-    fleet.is_refused(&desk(), show(second, &[1, 3]), "has changed");
-    fleet.is_refused(&staff(Role::HelpdeskAdvanced, "bob"), show(second, &[1]), "no open request");
+    fleet.is_refused(&desk(), show(second, &[1, 3]), "keys changed while");
+    fleet.is_refused(&staff(Role::HelpdeskAdvanced, "bob"), show(second, &[1]), "no open bulk request");
     assert_eq!((fleet.approvers().len(), fleet.rotations()), (0, 0));
     fleet.wait(1);
-    fleet.is_refused(&desk(), show(second, &[1]), "no open request");
+    fleet.is_refused(&desk(), show(second, &[1]), "no open bulk request");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn guarded_lost_newer_and_moved_keys_are_left_out_and_named() {
         ("PC-4", 6, Omission::Newer),
     ] {
         assert!(page.left_out.contains(&(id(machine), Some(key_id(key)), why)), "{page:?}");
-        fleet.is_refused(&desk(), show(request, &[key]), "has changed");
+        fleet.is_refused(&desk(), show(request, &[key]), "keys changed while");
     }
 }
 
@@ -152,7 +152,7 @@ fn keys_that_one_person_has_gathered_before_asking_are_left_out() {
     assert!(page.keys.contains(&key_id(2)), "both of its machines are on the list: {page:?}");
     for key in [3, 4] {
         assert!(page.left_out.contains(&(id("PC-1"), Some(key_id(key)), Omission::Moved)), "{page:?}");
-        fleet.is_refused(&desk(), show(request, &[key]), "has changed");
+        fleet.is_refused(&desk(), show(request, &[key]), "keys changed while");
     }
 }
 
@@ -198,7 +198,7 @@ fn the_approver_sees_the_former_name_of_a_machine_that_an_import_has_renamed() {
 fn a_grant_that_the_policy_no_longer_accepts_can_be_given_anew() {
     let mut fleet = Fleet::with_pcs(1, "{}");
     let request = fleet.granted(&["PC-1"]);
-    fleet.is_refused(&bob(), grant(request), "granted already");
+    fleet.is_refused(&bob(), grant(request), "already approved");
     fleet.set_policy(r#"{"approval": {"approvers": ["helpdesk-advanced"]}}"#);
     fleet.waits(&desk(), show(request, &[1]));
     fleet.does(&staff(Role::HelpdeskAdvanced, "bob"), grant(request));
@@ -227,7 +227,7 @@ fn the_scopes_of_desk_and_approver_hold() {
     fleet.is_refused(&east, ask(&["PC-1", "PC-2"]), "not in your groups");
     let request = fleet.waits(&desk(), ask(&["PC-1", "PC-2"]));
     fleet.is_refused(&east, grant(request), "not in your groups");
-    fleet.is_refused(&bob(), grant(request), "by the policy");
+    fleet.is_refused(&bob(), grant(request), "the policy does not list");
     fleet.does(&staff(Role::HelpdeskAdvanced, "bob"), grant(request));
 
     let (state, policy) = (&fleet.replica.state, lookup::policy(&fleet.replica.state).unwrap());

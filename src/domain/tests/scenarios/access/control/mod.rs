@@ -251,36 +251,21 @@ fn a_revoked_officer_is_not_one_of_two_even_with_the_control_off() {
 }
 
 #[test]
-fn what_one_officer_asked_for_before_the_upgrade_is_finished_by_another() {
-    let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_2);
-    fleet.retire_pcs(1);
-    fleet.does(&ann(), purge("PC-1"));
-    fleet.does(&ann(), fleet.add_recipient("age1new"));
-    fleet.does(&root(), Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3));
-    fleet.does(&bob(), purge("PC-1"));
-    fleet.does(&bob(), fleet.add_recipient("age1new"));
-    assert!(!fleet.has_key(1) && fleet.recipients().len() == 2);
-}
-
-#[test]
-fn a_request_from_before_the_upgrade_ends_with_its_officer() {
+fn a_request_for_a_purge_or_a_recipient_ends_with_its_officer() {
     let revoke = || Action::Invitation(InvitationAction::RevokePerson { name: "Ann".to_owned() });
-    let raise = || Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3);
-    for steps in [[(bob(), revoke()), (root(), raise())], [(root(), raise()), (bob(), revoke())]] {
-        let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_2);
-        fleet.invite(&root(), 101, person("ann", &STAFF));
-        fleet.does(&holder(), redeem(101, 101, ""));
-        fleet.retire_pcs(2);
-        fleet.does(&ann(), purge("PC-1"));
-        fleet.does(&staff(Role::Officer, "cem"), purge("PC-2"));
-        fleet.does(&ann(), fleet.add_recipient("age1anns"));
-        steps.into_iter().for_each(|(by, action)| drop(fleet.does(&by, action)));
-        assert_eq!(Vec::from_iter(fleet.queue().iter().map(|own| &*own.asked_by.name)), ["cem"]);
-        for action in [purge("PC-1"), purge("PC-2"), fleet.add_recipient("age1anns")] {
-            fleet.does(&bob(), action);
-        }
-        assert_eq!(([1, 2].map(|key| fleet.has_key(key)), fleet.recipients().len()), ([true, false], 1));
+    let mut fleet = Fleet::new();
+    fleet.invite(&root(), 101, person("ann", &STAFF));
+    fleet.does(&holder(), redeem(101, 101, ""));
+    fleet.retire_pcs(2);
+    fleet.does(&ann(), purge("PC-1"));
+    fleet.does(&staff(Role::Officer, "cem"), purge("PC-2"));
+    fleet.does(&ann(), fleet.add_recipient("age1anns"));
+    fleet.does(&bob(), revoke());
+    assert_eq!(Vec::from_iter(fleet.queue().iter().map(|own| &*own.asked_by.name)), ["cem"]);
+    for action in [purge("PC-1"), purge("PC-2"), fleet.add_recipient("age1anns")] {
+        fleet.does(&bob(), action);
     }
+    assert_eq!(([1, 2].map(|key| fleet.has_key(key)), fleet.recipients().len()), ([true, false], 1));
 }
 
 #[test]
@@ -289,14 +274,14 @@ fn a_list_is_one_request_and_nobody_grants_more_than_they_saw() {
     fleet.retire_pcs(4);
     let [first, second, again] = ["PC-1", "PC-2", "PC-1"].map(|machine| fleet.waits(&ann(), purge(machine)));
     assert_eq!((again, fleet.queue().len()), (second, 1));
-    fleet.is_refused(&bob(), grant(first), "has grown");
+    fleet.is_refused(&bob(), grant(first), "were added to that request");
     fleet.does(&bob(), grant(second));
     assert_ne!(fleet.waits(&ann(), purge("PC-3")), second);
     fleet.does(&ann(), purge("PC-2"));
     assert_eq!([1, 2, 3].map(|key| fleet.has_key(key)), [true, false, true]);
     // A key that has come since is not what Bob agreed to, and the wait begins again.
     fleet.does(&ann(), correct(Correction::MoveKey { key_id: key_id(4), to: id("PC-1") }));
-    fleet.is_refused(&ann(), purge("PC-1"), "can be purged from");
+    fleet.is_refused(&ann(), purge("PC-1"), "cannot be purged before");
 }
 
 #[test]
@@ -320,7 +305,7 @@ fn a_grant_is_for_the_policy_that_was_shown_and_for_its_version() {
     fleet.does(&bob(), grant(asked));
     fleet.waits(&ann(), fleet.policy(wild));
     fleet.does(&ann(), fleet.policy(mild));
-    fleet.is_refused(&ann(), grant(other), "was decided");
+    fleet.is_refused(&ann(), grant(other), "was already decided");
     assert_eq!(fleet.queue(), []);
 }
 
@@ -330,17 +315,17 @@ fn an_admission_is_granted_for_the_key_that_has_come() {
     fleet.invite(&ann(), 1, person("cem", &[Role::Helpdesk]));
     let approve = || Action::Invitation(InvitationAction::Approve { id: RequestId(Uuid::from_u128(1)) });
     let own = fleet.waits(&holder(), redeem(1, 1, ""));
-    fleet.is_refused(&bob(), approve(), "not the token");
+    fleet.is_refused(&bob(), approve(), "approved after it is used");
     fleet.does(&bob(), grant(own));
     let thief = fleet.waits(&holder(), redeem(1, 66, ""));
-    fleet.is_refused(&ann(), grant(thief), "themselves");
+    fleet.is_refused(&ann(), grant(thief), "your own request");
     fleet.does(&holder(), redeem(1, 1, ""));
     fleet.does(&holder(), redeem(1, 1, ""));
     assert_eq!(fleet.queue(), []);
 
     fleet.invite(&ann(), 2, person("Bob", &[Role::Officer]));
     let own = fleet.waits(&holder(), redeem(2, 2, ""));
-    fleet.is_refused(&bob(), grant(own), "own admission");
+    fleet.is_refused(&bob(), grant(own), "your own access");
 }
 
 #[test]
@@ -348,7 +333,7 @@ fn root_is_the_second_person_of_a_lone_administrator_and_is_on_record() {
     let mut fleet = Fleet::controlled();
     fleet.does(&ann(), Action::Invitation(InvitationAction::RevokePerson { name: "bob".to_owned() }));
     let asked = fleet.waits(&ann(), fleet.policy("{}"));
-    fleet.is_refused(&staff(Role::Node, "7"), grant(asked), "does not approve");
+    fleet.is_refused(&staff(Role::Node, "7"), grant(asked), "may not approve");
     fleet.is_refused(&staff(Role::HelpdeskAdvanced, "lead"), grant(asked), "only an officer");
     fleet.does(&root(), grant(asked));
     fleet.does(&ann(), fleet.policy("{}"));
@@ -376,7 +361,7 @@ fn the_profile_of_setup_is_no_way_around_the_control() {
     fleet.does(&admin, require(true));
 
     let anns = fleet.waits(&ann(), require(false));
-    fleet.is_refused(&admin, grant(anns), "no second person");
+    fleet.is_refused(&admin, grant(anns), "cannot act as an approver");
     let admins = fleet.waits(&admin, require(false));
     fleet.is_refused(&ann(), grant(admins), "only root");
     fleet.waits(&ann(), require(false));
@@ -396,7 +381,7 @@ fn the_profile_of_setup_is_no_way_around_the_control() {
         first_seen: None,
     }];
     fleet.does(&ann(), Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: false }));
-    fleet.is_refused(&admin, grant(anns), "no second person");
+    fleet.is_refused(&admin, grant(anns), "cannot act as an approver");
     let admins = fleet.waits(&admin, require(false));
     fleet.does(&root(), grant(admins));
     fleet.does(&admin, require(false));

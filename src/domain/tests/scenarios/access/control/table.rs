@@ -184,7 +184,7 @@ fn each_ending_ends_the_consent_to_each_deed() {
             let mut fleet = Fleet { replica, now: start.now };
             let asked = attempt(&mut fleet, kind, import);
             let request = request_in(&asked).unwrap_or_else(|| panic!("{kind}: {asked:?}"));
-            fleet.is_refused(&ann(), grant(request), "themselves");
+            fleet.is_refused(&ann(), grant(request), "your own request");
             fleet.does(&bob(), grant(request));
             end(&mut fleet, ending, request);
             let answer = attempt(&mut fleet, kind, import);

@@ -118,18 +118,6 @@ fn a_stored_secret_is_found_without_reading_the_other_keys_of_its_machine() {
 }
 
 #[test]
-fn a_secret_is_found_on_its_machine_before_the_index_of_secrets_has_it() {
-    let mut fleet = Fleet::at_level(FeatureLevel::BACKUPS);
-    fleet.escrow(&named("PC-1"), 1, None);
-    fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_2));
-    fleet.replica.state.delete::<strongroom_domain::keys::sources::SecretRecord>(&escrow(1).fingerprint.0);
-    fleet.replica.state.put(&strongroom_domain::keys::sources::IndexProgress { after: key_id(0) });
-    let again = Escrow { key_id_given: false, ..fleet.offer("PC-1", 2, 1, None) };
-    let reply = fleet.run(&named("PC-1"), Action::Escrow(again));
-    assert!(matches!(&reply, Reply::Escrowed(kept) if kept.key_id == key_id(1)), "{reply:?}");
-}
-
-#[test]
 fn an_entry_that_fills_a_machine_loses_no_key_and_closes_those_that_it_archives() {
     let (mut fleet, full) = (Fleet::new(), KEYS_PER_MACHINE_MAX as u128);
     fleet.entry(IMPORT, history(0..1, 1));

@@ -56,8 +56,8 @@ fn any_other_conflict_is_refused_and_stored_as_disputed_up_to_a_bound() {
             "{why}"
         );
     }
-    assert!(refusal(fleet.send(&laptop, 1, 99, None)).contains("is not kept"));
-    assert!(refusal(fleet.send(&laptop, 1, 10, None)).contains("kept aside"));
+    assert!(refusal(fleet.send(&laptop, 1, 99, None)).contains("was not stored"));
+    assert!(refusal(fleet.send(&laptop, 1, 10, None)).contains("stored as the conflicting key"));
     assert_eq!((fleet.all_keys().len(), fleet.secrets_for(ADA)), (1 + DISPUTED_MAX, vec![1]));
     fleet.correct(Correction::RestoreKey { key_id: fleet.id_of(12, KeyState::Disputed) });
     assert_eq!((fleet.id_of(12, KeyState::Active), fleet.secrets_for(ADA)), (key_id(1), vec![12]));
@@ -72,7 +72,7 @@ fn a_stranger_cannot_use_up_the_disputed_keys_of_the_real_device() {
     for secret in 10..10 + DISPUTED_MAX as u128 {
         assert!(matches!(fleet.send(&stranger, 1, secret, None), Reply::Escrowed(_)));
     }
-    assert!(refusal(fleet.send(&stranger, 1, 99, None)).contains("is not kept"));
+    assert!(refusal(fleet.send(&stranger, 1, 99, None)).contains("was not stored"));
     assert!(matches!(fleet.send(&laptop, 1, 1, None), Reply::Escrowed(_)));
     assert_eq!(fleet.all_keys().len(), 2 + DISPUTED_MAX);
 }
@@ -115,20 +115,6 @@ fn a_reveal_marks_every_copy_of_a_secret_and_later_ones() {
     fleet.rotate(&named("PC-2"), 4);
     fleet.retire("PC-1");
     assert_eq!((fleet.owes("PC-2"), fleet.findings()), (false, vec![]));
-}
-
-#[test]
-fn the_copies_that_an_older_release_stored_are_found_too() {
-    let mut fleet = Fleet::at_level(FeatureLevel::BACKUPS);
-    for key in 1..=600 {
-        fleet.send(&named(&format!("PC-{key}")), key, key % 599, None);
-    }
-    let node = caller(Role::Node, "1");
-    fleet.run(&node, Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_2));
-    let index = || Action::Filing(Filing::IndexSecrets, Vec::new());
-    assert_eq!([fleet.run(&node, index()), fleet.run(&node, index())], [Reply::Unfinished, Reply::Reviewed]);
-    fleet.show(1);
-    assert!(fleet.owes("PC-600") && !fleet.owes("PC-599"));
 }
 
 #[test]

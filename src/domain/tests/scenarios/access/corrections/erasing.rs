@@ -4,7 +4,6 @@ use strongroom_domain::apply::{missing, salvaged};
 use strongroom_domain::state::Table;
 
 use super::*;
-use crate::access::releases::LEVELS;
 
 impl Fleet {
     pub(crate) fn purge(&mut self, by: &str, machine: &str) -> Reply {
@@ -53,26 +52,23 @@ fn a_purge_needs_a_retirement_the_wait_and_two_officers() {
     fleet.correct(Correction::WithdrawKey { key_id: key_id(2), reason: String::new() });
     assert_eq!(fleet.purge("olga", "PC-1"), Reply::Corrected);
     fleet.report(&named("PC-1"), &[], &[1]);
-    assert!(refusal(fleet.purge("otto", "PC-1")).contains("in use"), "its device is back");
+    assert!(refusal(fleet.purge("otto", "PC-1")).contains("still in service"), "its device is back");
 }
 
 #[test]
 fn a_purge_spares_the_key_of_a_new_computer_with_a_retired_name() {
-    for level in LEVELS {
-        let mut fleet = Fleet::at_level(level);
-        fleet.file(&[line("PC-1", 1, Some(ADA))]);
-        fleet.retire("PC-1");
-        fleet.file(&[line("PC-1", 2, Some(BEN))]);
-        fleet.wait(30);
-        fleet.purge("olga", "PC-1");
-        fleet.upgrade_in_steps();
-        fleet.retire("PC-1");
-        assert!(refusal(fleet.purge("otto", "PC-1")).contains(&key_id(2).to_string()));
-        fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") });
-        fleet.correct(Correction::MoveKey { key_id: key_id(2), to: id("PC-1") });
-        fleet.retire_and_purge("OLD");
-        assert_eq!(fleet.keys(), ["PC-1 2=2 active"]);
-    }
+    let mut fleet = Fleet::new();
+    fleet.file(&[line("PC-1", 1, Some(ADA))]);
+    fleet.retire("PC-1");
+    fleet.file(&[line("PC-1", 2, Some(BEN))]);
+    fleet.wait(30);
+    fleet.purge("olga", "PC-1");
+    fleet.retire("PC-1");
+    assert!(refusal(fleet.purge("otto", "PC-1")).contains(&key_id(2).to_string()));
+    fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") });
+    fleet.correct(Correction::MoveKey { key_id: key_id(2), to: id("PC-1") });
+    fleet.retire_and_purge("OLD");
+    assert_eq!(fleet.keys(), ["PC-1 2=2 active"]);
 }
 
 #[test]

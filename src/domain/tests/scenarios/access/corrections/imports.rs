@@ -32,7 +32,7 @@ fn the_key_of_a_moved_drive_is_not_purged_with_its_former_computer() {
     fleet.retire("PC-1");
     fleet.wait(30);
     let why = format!("{:?}", fleet.purge("olga", "PC-1"));
-    assert!(why.contains("an import has them under another computer"), "{why}");
+    assert!(why.contains(&format!("may still be needed: {}", key_id(1))), "{why}");
     fleet.correct(Correction::MoveKey { key_id: key_id(1), to: id("PC-2") });
     assert_eq!(
         [fleet.purge("olga", "PC-1"), fleet.purge("otto", "PC-1")],

@@ -6,7 +6,6 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
-use crate::access::releases::LEVELS;
 
 const MISFILED: Step = Key("PC-1", 1, None);
 const RIGHT_ROW: Step = RenameByImport(1, "NEXT");
@@ -44,16 +43,13 @@ fn a_rename_by_that_key_gives_nobody_the_keys_of_the_other() {
 
 #[test]
 fn an_officer_sorts_the_renamed_record() {
-    for level in LEVELS {
-        let mut story = Story::at_level(level, &[ADAS_KEY, MISFILED], &[Move(1, "NEXT")]);
-        story.then(&[RIGHT_ROW, BENS]);
-        story.fleet.upgrade_in_steps();
-        assert_eq!(story.then(&[Salvage]), [vec![], vec![], vec![]]);
-        assert!(story.has_open_step());
-        let steps = [Move(9, "PC-1"), Sort(1), Assign("PC-1", ADA), Assign("NEXT", BEN), Salvage];
-        assert_eq!(story.then(&steps), [vec![9], vec![], vec![1]]);
-        assert!(!story.has_open_step());
-    }
+    let mut story = Story::of(&[ADAS_KEY, MISFILED], &[Move(1, "NEXT")]);
+    story.then(&[RIGHT_ROW, BENS]);
+    assert_eq!(story.then(&[Salvage]), [vec![], vec![], vec![]]);
+    assert!(story.has_open_step());
+    let steps = [Move(9, "PC-1"), Sort(1), Assign("PC-1", ADA), Assign("NEXT", BEN), Salvage];
+    assert_eq!(story.then(&steps), [vec![9], vec![], vec![1]]);
+    assert!(!story.has_open_step());
 }
 
 #[test]
@@ -108,7 +104,7 @@ fn a_row_without_a_computer_keeps_no_key_where_an_undone_import_has_put_it() {
                 "{before:?} {after:?}"
             );
         }
-        let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[MISFILED], &[]);
+        let mut story = Story::of(&[MISFILED], &[]);
         let undo = last_undo(&story.fleet, "PC-1").unwrap();
         story.then(&[row]);
         story.fleet.correct(undo);
@@ -137,7 +133,7 @@ fn no_doubt_comes_from_a_mistake_that_is_repaired_or_a_rename_of_both_histories(
 
 #[test]
 fn a_record_that_an_undo_has_emptied_is_in_doubt_once_a_source_has_named_it_again() {
-    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
+    let mut story = Story::of(&[], &[]);
     story.fleet.import("PC-1", &[(9, None, None), (1, None, None)]);
     story.lost = story.fleet.losing(|fleet| take(fleet, Undo("PC-1"), &[]));
     assert!(are_apart(&story.then(&[Key("PC-1", 9, None), RIGHT_ROW, Salvage, BENS])));
@@ -145,7 +141,7 @@ fn a_record_that_an_undo_has_emptied_is_in_doubt_once_a_source_has_named_it_agai
 
 #[test]
 fn a_record_that_held_nothing_else_is_rightly_renamed() {
-    let story = || Story::at_level(FeatureLevel::SUPPORTED, &[MISFILED], &[Move(1, "NEXT")]);
+    let story = || Story::of(&[MISFILED], &[Move(1, "NEXT")]);
     let mut alone = story();
     assert_eq!(alone.then(&[RIGHT_ROW, Salvage, BENS])[2], [1]);
     assert!(!alone.has_open_step());

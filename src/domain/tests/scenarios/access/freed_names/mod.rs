@@ -96,11 +96,11 @@ struct Story {
 
 impl Story {
     fn new(saved: &[Step], lost: &[Step]) -> Self {
-        Self::at_level(FeatureLevel::SUPPORTED, &[&[ADAS_KEY], saved].concat(), lost)
+        Self::of(&[&[ADAS_KEY], saved].concat(), lost)
     }
 
-    fn at_level(level: FeatureLevel, saved: &[Step], lost: &[Step]) -> Self {
-        let mut fleet = Fleet::at_level(level);
+    fn of(saved: &[Step], lost: &[Step]) -> Self {
+        let mut fleet = Fleet::new();
         fleet.import("SPARE", &[(3, None, None)]);
         saved.iter().for_each(|step| take(&mut fleet, *step, &[]));
         let mut old_disk = Memory::default();

@@ -52,7 +52,7 @@ fn a_stale_row_does_not_take_back_a_key_that_was_salvaged_in_its_new_place() {
         for owner in [None, Some(ADA)] {
             let row = Key("PC-1", 1, owner);
             for stale in [row, RenameByImport(1, "PC-1"), MoveByImport(1, "PC-1")] {
-                let mut story = Story::at_level(FeatureLevel::SUPPORTED, saved, &[row, Move(1, "NEXT")]);
+                let mut story = Story::of(saved, &[row, Move(1, "NEXT")]);
                 assert!(!story.then(&[Salvage, stale, row, List("PC-1", ADA)])[0].contains(&1), "{stale:?}");
                 story.accept(1);
                 assert_eq!(story.then(&[List("NEXT", BEN)])[2], [1]);

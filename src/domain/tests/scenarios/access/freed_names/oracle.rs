@@ -96,7 +96,7 @@ proptest! {
         steps in vec(prop_oneof![select(NEWS), select(CORRECTIONS)], 1..16),
         last in vec(select(NEWS), 8),
     ) {
-        let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[&past, saved].concat(), lost);
+        let mut story = Story::of(&[&past, saved].concat(), lost);
         let (mut is_salvaged, mut is_original) = (false, true);
         let advice = [&[Salvage][..], &NAMES.map(Release), &[SortAll]].concat();
         for step in [&steps[..], &[Salvage], &last[..4], &advice, &last[4..], &NEWS[..13]].concat() {

@@ -5,7 +5,6 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
-use crate::access::releases::LEVELS;
 
 const NAMESAKE: Step = Key("PC-1", 1, Some(BEN));
 const PURGE: &[Step] = &[Retire("PC-1"), Purge("PC-1")];
@@ -23,7 +22,7 @@ fn a_lost_purge_can_be_repeated() {
 fn it_spares_the_key_of_a_namesake_until_that_has_a_record_of_its_own() {
     for saved in [&[][..], &[ADAS_KEY], &[ADAS_KEY, Retire("PC-1")]] {
         for steps in [[Salvage, NAMESAKE], [NAMESAKE, Salvage]] {
-            let mut story = Story::at_level(FeatureLevel::SUPPORTED, saved, &[&[ADAS_KEY], PURGE].concat());
+            let mut story = Story::of(saved, &[&[ADAS_KEY], PURGE].concat());
             assert!(story.keeps(&[&[ADAS_KEY][..], &steps, PURGE, &[SortAll], PURGE].concat()).contains(&1));
             let steps = [Rename("THIRD"), Sort(1), Purge("THIRD"), Retire("OLD"), Purge("OLD")];
             assert_eq!(story.keeps(&steps), [1]);
@@ -34,7 +33,7 @@ fn it_spares_the_key_of_a_namesake_until_that_has_a_record_of_its_own() {
 
 #[test]
 fn a_namesake_without_a_purged_key_stays_in_use() {
-    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[&[ADAS_KEY], PURGE].concat());
+    let mut story = Story::of(&[], &[&[ADAS_KEY], PURGE].concat());
     assert_eq!(story.then(&[NAMESAKE, Salvage, Purge("PC-1")])[2], [1]);
     assert!(!story.has_open_step());
 }
@@ -93,11 +92,8 @@ fn a_source_that_retires_a_computer_again_does_not_defeat_a_lost_reactivation() 
 
 #[test]
 fn an_old_key_that_was_moved_in_is_held_after_an_upgrade_or_a_repeated_retirement() {
-    for level in LEVELS {
-        let mut story = Story::at_level(level, &[ADAS_KEY, Retire("PC-1"), MoveKeyIn], &[]);
-        story.fleet.upgrade_in_steps();
-        assert_eq!(story.keeps(PURGE), [3, 9]);
-    }
+    let mut story = Story::of(&[ADAS_KEY, Retire("PC-1"), MoveKeyIn], &[]);
+    assert_eq!(story.keeps(PURGE), [3, 9]);
     let steps = [MoveKeyIn, Retire("PC-1"), Salvage, Purge("PC-1")];
     assert_eq!(Story::new(&[], &[Retire("PC-1")]).keeps(&steps), [3, 9]);
 }
@@ -113,19 +109,15 @@ fn the_key_of_an_undone_import_is_held_until_an_officer_withdraws_it_too() {
 #[test]
 fn a_later_key_is_held_unless_an_import_began_this_very_retirement() {
     let by_import = RetireByImport(9, "PC-1");
-    for level in LEVELS {
-        for saved in
-            [&[by_import, Reactivate("PC-1"), Retire("PC-1")][..], &[ADAS_KEY, Retire("PC-1"), by_import]]
-        {
-            let mut story = Story::at_level(level, saved, &[]);
-            story.fleet.upgrade_in_steps();
-            assert_eq!(story.keeps(&[NAMESAKE, Purge("PC-1")]), [1, 9], "{saved:?}");
-        }
-        for saved in [&[by_import, RetireByImport(8, "PC-1")][..], &[by_import, Retire("PC-1")]] {
-            let mut story = Story::at_level(level, saved, &[]);
-            story.fleet.upgrade_in_steps();
-            assert_eq!(story.keeps(&[Retire("PC-1"), Rename("OLD"), Purge("OLD")]), NOTHING, "{saved:?}");
-        }
+    for saved in
+        [&[by_import, Reactivate("PC-1"), Retire("PC-1")][..], &[ADAS_KEY, Retire("PC-1"), by_import]]
+    {
+        let mut story = Story::of(saved, &[]);
+        assert_eq!(story.keeps(&[NAMESAKE, Purge("PC-1")]), [1, 9], "{saved:?}");
+    }
+    for saved in [&[by_import, RetireByImport(8, "PC-1")][..], &[by_import, Retire("PC-1")]] {
+        let mut story = Story::of(saved, &[]);
+        assert_eq!(story.keeps(&[Retire("PC-1"), Rename("OLD"), Purge("OLD")]), NOTHING, "{saved:?}");
     }
     assert_eq!(
         Story::new(&[], &[by_import]).keeps(&[Salvage, Withdraw(9), by_import, NAMESAKE, Purge("PC-1")]),
@@ -192,7 +184,7 @@ proptest! {
     ) {
         let past = [&[ADAS_KEY], ending].concat();
         let (saved, lost) = past[..backup.max(restore)].split_at(backup.min(restore));
-        let mut story = Story::at_level(FeatureLevel::SUPPORTED, saved, lost);
+        let mut story = Story::of(saved, lost);
         let mut before = story.keeps(&[]);
         for step in [&steps[..], &[Salvage], &NAMES.map(Purge)].concat() {
             let keys = story.keeps(&[step]);

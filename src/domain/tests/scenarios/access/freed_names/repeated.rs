@@ -224,7 +224,7 @@ fn if_nobody_knows_that_the_next_import_decides() {
 #[test]
 fn the_same_holds_for_the_owners_of_dated_keys() {
     for count in [9, 20] {
-        let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
+        let mut story = Story::of(&[], &[]);
         story.dated(8, ADA, false);
         let mut imports = Vec::from_iter((0..count).map(|_| story.dated(9, CARL, false)));
         story.dated(8, ADA, false);
@@ -238,7 +238,7 @@ fn the_same_holds_for_the_owners_of_dated_keys() {
 
 #[test]
 fn a_wrong_correction_of_the_owner_is_undone_after_plain_rows_have_repeated_it() {
-    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
+    let mut story = Story::of(&[], &[]);
     story.dated(9, CARL, false);
     let imports = [false, true, false, false, false].map(|overrules| story.dated(8, ADA, overrules));
     assert!(story.then(&[])[0].contains(&9));

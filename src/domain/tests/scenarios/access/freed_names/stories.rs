@@ -7,22 +7,18 @@ use strongroom_domain::testing::sealings;
 use strongroom_values::ids::LogPosition;
 
 use super::*;
-use crate::access::releases::LEVELS;
 
 #[test]
 fn an_officer_sorts_the_keys_after_a_rename_that_was_repeated_too_late() {
-    for level in LEVELS {
-        for repeat in [Rename("OLD"), RenameByImport(9, "OLD")] {
-            let mut story = Story::at_level(level, &[ADAS_KEY], &[Rename("OLD")]);
-            story.then(&[Key("PC-1", 1, None), repeat]);
-            story.fleet.upgrade_in_steps();
-            assert_eq!(story.then(&[Salvage, List("OLD", ADA), Key("OLD", 8, None)])[0], [9]);
-            assert!(story.has_open_step());
-            story.fleet.correct(Correction::MoveKey { key_id: key_id(1), to: id("PC-1") });
-            story.then(&[Sort(8), Sort(9)]);
-            assert!(!story.has_open_step());
-            assert_eq!(story.then(&[List("PC-1", BEN), List("OLD", ADA)]), [vec![8, 9], vec![], vec![1]]);
-        }
+    for repeat in [Rename("OLD"), RenameByImport(9, "OLD")] {
+        let mut story = Story::of(&[ADAS_KEY], &[Rename("OLD")]);
+        story.then(&[Key("PC-1", 1, None), repeat]);
+        assert_eq!(story.then(&[Salvage, List("OLD", ADA), Key("OLD", 8, None)])[0], [9]);
+        assert!(story.has_open_step());
+        story.fleet.correct(Correction::MoveKey { key_id: key_id(1), to: id("PC-1") });
+        story.then(&[Sort(8), Sort(9)]);
+        assert!(!story.has_open_step());
+        assert_eq!(story.then(&[List("PC-1", BEN), List("OLD", ADA)]), [vec![8, 9], vec![], vec![1]]);
     }
 }
 
@@ -216,7 +212,7 @@ fn no_merge_and_no_other_rename_ends_the_doubt() {
         (ADAS_KEY, &[Rename("NEXT"), List("NEXT", BEN)]),
         (ADAS_KEY, &[namesake, SortAll, Merge("PC-1", "OLD"), List("OLD", ADA)]),
     ] {
-        let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[saved], &[Rename("OLD")]);
+        let mut story = Story::of(&[saved], &[Rename("OLD")]);
         let [ada, _, ben] = story.then(&[&[Salvage], steps].concat());
         assert!(!ada.contains(&1) && ben.is_empty() && story.has_open_step(), "{steps:?}");
     }
@@ -329,7 +325,7 @@ fn a_key_that_was_withdrawn_at_the_sorting_stays_in_doubt() {
 
 #[test]
 fn a_release_ends_the_doubt_about_a_record_without_keys() {
-    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[List("PC-1", ADA)], &[Rename("OLD")]);
+    let mut story = Story::of(&[List("PC-1", ADA)], &[Rename("OLD")]);
     assert_eq!(
         story.then(&[Salvage, Release("PC-1"), Key("PC-1", 1, None), Assign("PC-1", BEN)]),
         [vec![], vec![], vec![1]]
@@ -341,7 +337,7 @@ fn an_officer_who_assigns_a_user_learns_of_the_doubt() {
     let mut story = Story::new(&[], &[Rename("OLD")]);
     for (steps, words) in [
         (&[List("PC-1", BEN), Salvage], "machine rename PC-1 OLD"),
-        (&[Rename("OLD"), Sort(9)], "give the name OLD"),
+        (&[Rename("OLD"), Sort(9)], "use the name OLD"),
     ] {
         story.then(steps);
         let reply =
@@ -359,7 +355,7 @@ fn the_salvage_finds_a_record_that_was_merged_into_its_namesake() {
 #[test]
 fn and_one_that_a_repeated_import_has_made_anew() {
     for steps in [&[ADAS_KEY, Salvage][..], &[Salvage, Key("OLD", 9, None), RenameByImport(9, "PC-1")]] {
-        let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[ADAS_KEY, Rename("OLD")]);
+        let mut story = Story::of(&[], &[ADAS_KEY, Rename("OLD")]);
         story.then(steps);
         assert_eq!(story.then(&[List("PC-1", BEN)])[2], NOTHING);
         assert!(story.has_open_step(), "{steps:?}");
@@ -368,12 +364,9 @@ fn and_one_that_a_repeated_import_has_made_anew() {
 
 #[test]
 fn and_one_whose_age_a_lost_merge_has_changed() {
-    for level in LEVELS {
-        let lost = [Merge("PC-1", "OLD"), Release("OLD"), List("PC-1", BEN)];
-        let mut story = Story::at_level(level, &[List("OLD", ADA), List("PC-1", ADA)], &lost);
-        story.fleet.upgrade_in_steps();
-        assert_eq!(story.then(&[Salvage, Key("PC-1", 1, None)])[0], NOTHING);
-    }
+    let lost = [Merge("PC-1", "OLD"), Release("OLD"), List("PC-1", BEN)];
+    let mut story = Story::of(&[List("OLD", ADA), List("PC-1", ADA)], &lost);
+    assert_eq!(story.then(&[Salvage, Key("PC-1", 1, None)])[0], NOTHING);
 }
 
 #[test]
@@ -391,7 +384,7 @@ fn and_one_that_was_purged_but_no_earlier_holder_of_its_name() {
 
 #[test]
 fn a_key_that_is_only_salvaged_renames_nothing() {
-    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[ADAS_KEY, Rename("OLD")]);
+    let mut story = Story::of(&[], &[ADAS_KEY, Rename("OLD")]);
     assert_eq!(story.then(&[Salvage, RenameByImport(9, "PC-1"), List("PC-1", BEN)])[2], NOTHING);
     assert_eq!(place_of(&story.fleet, 9), Some(id("OLD")));
 }
@@ -447,7 +440,7 @@ fn a_lost_purge_spares_a_namesake_with_a_record_of_its_own() {
 
 #[test]
 fn a_lost_purge_finds_a_record_that_a_repeated_import_has_made_anew() {
-    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
+    let mut story = Story::of(&[], &[]);
     story.lost = story.fleet.losing(|fleet| {
         take(fleet, ADAS_KEY, &[]);
         fleet.retire_and_purge("PC-1");
@@ -468,7 +461,7 @@ fn the_row_of_a_key_that_was_withdrawn_at_the_sorting_names_no_user() {
 #[test]
 fn nor_does_a_stale_row_of_a_key_that_was_salvaged_under_the_new_name() {
     let gets = [&[][..], &[Key("PC-1", 8, None)]].map(|saved| {
-        let mut story = Story::at_level(FeatureLevel::SUPPORTED, saved, &[ADAS_KEY, Rename("OLD")]);
+        let mut story = Story::of(saved, &[ADAS_KEY, Rename("OLD")]);
         story.then(&[Salvage, Sort(8), Key("PC-1", 1, None), ADAS_KEY])[0].contains(&1)
     });
     assert_eq!(gets, [false; 2]);

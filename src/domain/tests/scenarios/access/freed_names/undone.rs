@@ -385,7 +385,7 @@ fn nor_one_that_an_officer_has_given_it_since() {
 #[test]
 fn an_agent_of_another_domain_keeps_no_record_that_a_misfiled_key_has_given_it() {
     let name = "pc-1.corp.example";
-    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[Key(name, 9, Some(ADA))], &[]);
+    let mut story = Story::of(&[Key(name, 9, Some(ADA))], &[]);
     let label = MachineLabel::read(id(name), "", "PC-1", "");
     story.fleet.run(&caller(Role::Importer, "import"), Action::Access(AccessAction::Label(vec![label])));
     story.then(&[Key(name, 1, None)]);
@@ -407,7 +407,7 @@ fn no_doubt_is_left_of_a_trial_or_of_an_outdated_name() {
         (by_serial, &[0, 1]),
         (by_serial, &[1, 0]),
     ] {
-        let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
+        let mut story = Story::of(&[], &[]);
         let imports = rows.map(|row| {
             story.then(&[row]);
             last_import(&story)

@@ -73,7 +73,7 @@ fn a_device_that_cannot_prove_its_key_is_told_to_replace_it() {
     let (mut fleet, _) = adas_pc();
     let confirm = Action::ConfirmKey(ConfirmKey { machine: id(PC), key_id: key_id(1) });
     let reply = fleet.try_to(&self_named(PC, 2), confirm);
-    assert!(matches!(&reply, Reply::Refused(why) if why.to_string().contains("rotate it")), "{reply:?}");
+    assert!(matches!(&reply, Reply::Refused(why) if why.to_string().contains("agent rotate")), "{reply:?}");
 }
 
 #[test]

@@ -8,7 +8,6 @@ mod imports;
 mod main_user;
 mod officers;
 mod strangers;
-mod upgrade;
 
 use strongroom_domain::access::disclosure::cause_for;
 use strongroom_domain::latest::{self, Reason};

@@ -69,7 +69,7 @@ fn an_officer_is_asked_which_computer_she_means_if_a_stranger_has_the_old_name()
     fleet.install(2);
     let reply = fleet.try_as_officer(AccessAction::Change(id(PC), MachineChange::AddUser(user(BEN))));
     assert!(
-        matches!(&reply, Reply::Refused(why) if why.to_string().contains("give the name lt-5")),
+        matches!(&reply, Reply::Refused(why) if why.to_string().contains("Use the name lt-5")),
         "{reply:?}"
     );
     fleet.change("lt-5", MachineChange::AddUser(user(BEN)));

@@ -183,20 +183,18 @@ fn the_days_of_a_stranger_stay_in_doubt_if_a_merge_brings_a_newer_report() {
 
 #[test]
 fn a_stranger_who_has_stored_a_key_id_first_does_not_get_the_next_key_of_the_device_that_lists_it() {
-    for (level, gets_next_key) in [(FeatureLevel::VERSION_0_3, true), (FeatureLevel::SUPPORTED, false)] {
-        let mut fleet = Fleet::at_level(level);
-        let stranger = Pc { agent: self_named(PC, 7), name: "pc-1", key: 1, data: None };
-        fleet.works(&stranger, THIEF, 1);
-        fleet.wait(1);
-        let real = Pc { agent: self_named(PC, 1), ..stranger };
-        let report = |fleet: &mut Fleet| {
-            fleet.run(&real.agent, Action::ReportCompliance(vec![fleet.report_of(&real, &[ADA])]));
-        };
-        report(&mut fleet);
-        fleet.change(PC, MachineChange::AcceptDevice(real.agent.1.device().unwrap()));
-        fleet.wait(1);
-        report(&mut fleet);
-        fleet.escrow(&real.agent, 2, None);
-        assert_eq!((fleet.keys_for(THIEF, [2]) == [2], fleet.keys_for(ADA, [2])), (gets_next_key, vec![2]));
-    }
+    let mut fleet = Fleet::new();
+    let stranger = Pc { agent: self_named(PC, 7), name: "pc-1", key: 1, data: None };
+    fleet.works(&stranger, THIEF, 1);
+    fleet.wait(1);
+    let real = Pc { agent: self_named(PC, 1), ..stranger };
+    let report = |fleet: &mut Fleet| {
+        fleet.run(&real.agent, Action::ReportCompliance(vec![fleet.report_of(&real, &[ADA])]));
+    };
+    report(&mut fleet);
+    fleet.change(PC, MachineChange::AcceptDevice(real.agent.1.device().unwrap()));
+    fleet.wait(1);
+    report(&mut fleet);
+    fleet.escrow(&real.agent, 2, None);
+    assert_eq!((fleet.keys_for(THIEF, [2]), fleet.keys_for(ADA, [2])), (vec![], vec![2]));
 }

@@ -1,0 +1,239 @@
+//! Reveals a recovery key. One log entry authorises the reveal, audits it, and makes a rotation due, or does none of
+//! these.
+//!
+//! The rules are in [`disclosure`]. Requests that are denied, require approval or name an unknown key are audited too,
+//! up to a limit ([`denials`]). Only a malformed request, or one whose reason the policy does not accept, leaves no
+//! audit record.
+
+use strongroom_values::ids::{Identity, KeyId, MachineId, Timestamp};
+use strongroom_values::key_state::KeyState;
+
+use super::{approval, denials};
+use crate::access::approvals::reveal::Approval;
+use crate::access::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
+use crate::apply::compliance::agents;
+use crate::apply::keys::{copies, rotation};
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::{AuditEvent, AuditRecord};
+use crate::command::{Reply, Reveal, Revealed};
+use crate::keys::KeyRecord;
+use crate::latest::{AuditFields, Denial, RequestFields};
+use crate::machines::MachineRecord;
+use crate::policy::reason::check_reason;
+use crate::policy::{Operation, allows};
+use crate::reports::lookup;
+use crate::state::growth::AddedRow as _;
+use crate::state::rows::number_key;
+use crate::state::{RowsExt as _, StateError, StateExt as _};
+
+/// Decides a reveal. With `is_escalated`, the caller asks an approver to override a denial.
+pub(crate) fn apply(
+    context: &mut ApplyContext<'_>,
+    reveal: &Reveal,
+    is_escalated: bool,
+) -> Result<Reply, ApplyError> {
+    let reason = check_reason(&reveal.reason)?;
+    let policy = crate::policy::in_force(context.state)?;
+    let request = RevealRequest {
+        by: context.by(),
+        key_id: reveal.key_id,
+        user: reveal.user.as_ref(),
+        reason,
+        at: context.at,
+    };
+    let answered = remembered_reply(context, &request)?;
+    // A node without a quorum may have denied the same request. It is then decided again, but a second denial is not
+    // audited.
+    let is_denial_audited = answered.as_ref().is_some_and(requests::is_note);
+    if let Some(reply) = answered.filter(|_| !is_denial_audited) {
+        return Ok(reply);
+    }
+    // The attempt of a caller who may not reveal keys is audited, whatever its reason.
+    if allows(context.by().role, Operation::Recover) {
+        policy.reasons.admit(reason)?;
+    }
+    denials::check_not_blocked(context)?;
+    let grounds = RevealGrounds {
+        policy: &policy,
+        members: context.command.source.members(context.state)?,
+        person: lookup::reveals(context.state, Some(context.by().person()))?,
+        cluster: lookup::reveals(context.state, None)?,
+        always_approve: false,
+    };
+    let (decision, mut denial) =
+        disclosure::judge_or_escalate(context.state, &grounds, &request, is_escalated)?;
+    let (refusal, machine, is_no_fault) = match decision {
+        Disclosure::Granted(granted) => return grant(context, reveal, reason, *granted),
+        Disclosure::NeedsApproval { waiting: Some(waiting), .. } => {
+            return Ok(approval::ask_again(context, *waiting));
+        }
+        Disclosure::NeedsApproval { key, waiting: None } => {
+            match approval::ask(context, &policy, &key, (reveal, reason), denial.take())? {
+                Ok(reply) => return requests::remember(context, reply),
+                Err(refusal) => (refusal, Some(key.machine), false),
+            }
+        }
+        Disclosure::Denied { refusal, machine, is_no_fault } => (refusal, machine, is_no_fault),
+    };
+    // A denial that the caller could not avoid has a separate limit. Beyond that limit it is not audited.
+    if is_no_fault && (is_denial_audited || !denials::count_unavoidable(context)?) {
+        return Err(denial.map_or(refusal.into(), ApplyError::Denied));
+    }
+    if !is_denial_audited {
+        let sequence = audit_reveal(context, reveal, reason, machine, Some(refusal.to_string()));
+        if denial.is_some() {
+            AuditFields { denial }.put(context.state, &number_key(sequence));
+        }
+        if !is_no_fault {
+            denials::count(context)?;
+        }
+    }
+    match denial {
+        Some(denial) => requests::remember_denial(context, denial),
+        None => requests::remember(context, Reply::Refused(refusal)),
+    }
+}
+
+/// The remembered answer to this request, unless it granted a reveal that may no longer be repeated.
+fn remembered_reply(
+    context: &ApplyContext<'_>,
+    request: &RevealRequest<'_>,
+) -> Result<Option<Reply>, ApplyError> {
+    let (shown, limit) = match requests::answered(context)? {
+        Some(Reply::Repeatable(shown, limit)) => (shown, limit),
+
+        // A grant without a limit is never repeated.
+        Some(Reply::Revealed(_)) => return Ok(None),
+        other => return Ok(other),
+    };
+    let fields = RequestFields::read(context.state, &context.command.request.row_key())?;
+    let request = RevealRequest {
+        user: request.user.filter(|_| fields.is_none_or(|fields| !fields.is_for_other_user)),
+        ..*request
+    };
+    Ok(limit.allows(context.state, &request, shown.position.index)?.then_some(Reply::Revealed(shown)))
+}
+
+/// Counts and audits a reveal, uses up its approval, and makes a rotation due.
+fn grant(
+    context: &mut ApplyContext<'_>,
+    reveal: &Reveal,
+    reason: &str,
+    granted: Granted,
+) -> Result<Reply, ApplyError> {
+    let Granted { key, approval, .. } = granted;
+    count(context, context.by(), context.at)?;
+    let limit = RepeatLimit {
+        shown_at: context.at,
+        approved_until: approval.as_ref().map(|approval| approval.expires_at),
+        policy_version: lookup::policy_version(context.state)?,
+    };
+    let mut overruled = None;
+    if let Some(approval) = approval {
+        overruled = approval.overrules(context.state)?;
+        approval::use_up(context, &approval);
+    }
+    let audit_sequence = audit_reveal(context, reveal, reason, Some(key.machine.clone()), None);
+    let key_id = key.id;
+    copies::disclose(context, &key, context.at)?;
+    agents::note_reveal(context, &key, context.at)?;
+    let shown = Revealed { key_id, audit_sequence, at: context.at, position: context.position };
+    requests::remember(context, Reply::Repeatable(shown.clone(), limit))?;
+    if overruled.is_some_and(|denial| !matches!(denial, Denial::Limit { .. })) {
+        let fields = RequestFields { is_for_other_user: true, ..RequestFields::default() };
+        fields.put(context.state, &context.command.request.row_key());
+    }
+    Ok(Reply::Revealed(shown))
+}
+
+/// See [`unchecked::record_as_shown`](crate::apply::unchecked::record_as_shown).
+pub(crate) fn record_as_shown(context: &mut ApplyContext<'_>, reveal: &Reveal) -> Result<bool, StateError> {
+    let (Ok(reason), Some(key)) = (check_reason(&reveal.reason), lookup::key(context.state, reveal.key_id)?)
+    else {
+        return Ok(false);
+    };
+    let is_answered = match requests::remembered(context, context.command)? {
+        None | Some(Reply::Repeatable(..)) => false,
+        // The note is either that of this function, or that of a denial without a quorum.
+        Some(Reply::Reconciled { audit_sequence: Some(sequence) }) => context
+            .state
+            .row::<AuditRecord>(&number_key(sequence))?
+            .is_some_and(|record| matches!(record.event.released(), Some(AuditEvent::Reveal { .. }))),
+        Some(_) => true,
+    };
+    if is_answered || !allows(context.by().role, Operation::Recover) {
+        return Ok(false);
+    }
+    count(context, context.by(), context.at)?;
+    let approval: Option<Approval> = context.state.row(&Approval::row_key(key.id, &context.by().person()))?;
+    if let Some(approval) = approval.filter(|approval| approval.granted_by.is_some()) {
+        approval::use_up(context, &approval);
+    }
+    let audit_sequence = Some(audit_reveal(context, reveal, reason, Some(key.machine.clone()), None));
+    copies::disclose(context, &key, context.at)?;
+    agents::note_reveal(context, &key, context.at)?;
+    requests::remember_as(context, context.command, Reply::Reconciled { audit_sequence })?;
+    Ok(true)
+}
+
+/// Counts a reveal towards the limit of the person `by` and the limit of the whole cluster.
+pub(crate) fn count(
+    context: &mut ApplyContext<'_>,
+    by: &Identity,
+    shown_at: Timestamp,
+) -> Result<(), StateError> {
+    for person in [Some(by.person()), None] {
+        let mut tally = lookup::reveals(context.state, person)?;
+        tally.slots.count_late(shown_at, context.at);
+        context.state.put(&tally);
+    }
+    Ok(())
+}
+
+/// Audits a reveal or its denial, and returns the sequence number of the audit record.
+fn audit_reveal(
+    context: &mut ApplyContext<'_>,
+    reveal: &Reveal,
+    reason: &str,
+    machine: Option<MachineId>,
+    denied: Option<String>,
+) -> u64 {
+    context.audit(AuditEvent::Reveal {
+        key_id: reveal.key_id,
+        machine,
+        user: reveal.user.clone(),
+        reason: reason.to_owned(),
+        denied,
+    })
+}
+
+/// Records that a person saw the key at `shown_at`, and that its device must rotate it.
+pub(crate) fn mark_seen(
+    context: &mut ApplyContext<'_>,
+    id: KeyId,
+    shown_at: Timestamp,
+) -> Result<(), StateError> {
+    let key: KeyRecord = context.state.required(&id.row_key())?;
+    rotation::note_disclosure(context, &key, shown_at)?;
+    require_rotation(context, key, shown_at)
+}
+
+/// Marks `key` as disclosed, and its computer as due for a rotation. No rotation is due for a replaced, disputed or
+/// withdrawn key: such a key opens no drive in use, so no rotation could ever retire it.
+fn require_rotation(
+    context: &mut ApplyContext<'_>,
+    mut key: KeyRecord,
+    shown_at: Timestamp,
+) -> Result<(), StateError> {
+    let mut machine: MachineRecord = context.state.required(&key.machine.row_key())?;
+    if key.state == KeyState::Active {
+        key.state = KeyState::Disclosed;
+        context.state.put(&key);
+    }
+    let was_replaced = lookup::history(context.state, key.id)?.replaced_by.is_some();
+    if machine.rotation_owed_since.is_none() && !was_replaced && !key.state.is_disputed_or_withdrawn() {
+        machine.rotation_owed_since = Some(shown_at);
+        context.state.put(&machine);
+    }
+    Ok(())
+}

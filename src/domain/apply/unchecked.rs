@@ -1,0 +1,89 @@
+//! Changes that no caller can ask for. They are for data that was decided elsewhere, and skip the checks of a command.
+
+use strongroom_values::ids::{Identity, LogPosition, RequestId, Role, Timestamp};
+
+use super::access::{AccessEdit, reveal};
+use super::{ApplyContext, salvage};
+use crate::access::computer::Computer;
+use crate::cluster::ClusterRecord;
+use crate::command::{Action, Command, Reveal, SalvagedKey};
+use crate::latest::{Event, Source};
+use crate::machines::MachineRecord;
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows, RowsExt as _, State, StateError};
+
+/// Records that the caller of `command` was shown the key of `reveal`, and makes its rotation due. The caller gains
+/// nothing by that: a retry of the request is decided like a new one.
+///
+/// Returns `false` and changes nothing if the key cannot have been shown, or if that is on record already.
+///
+/// # Errors
+/// [`StateError`] if the storage fails; the same holds for all functions below.
+pub fn record_as_shown(
+    state: &mut dyn State,
+    position: LogPosition,
+    command: &Command,
+    reveal: &Reveal,
+) -> Result<bool, StateError> {
+    let mut context = ApplyContext::new(state, position, command)?;
+    let is_recorded = reveal::record_as_shown(&mut context, reveal)?;
+    if is_recorded {
+        context.end();
+    }
+    Ok(is_recorded)
+}
+
+/// Adds `event` to the audit trail, with the caller and the time of `command`.
+pub fn audit(
+    state: &mut dyn State,
+    position: LogPosition,
+    command: &Command,
+    event: Event,
+) -> Result<(), StateError> {
+    let mut context = ApplyContext::new(state, position, command)?;
+    context.audit(event);
+    context.end();
+    Ok(())
+}
+
+/// Salvages a key that `command` has brought, under the computer that it is sealed for, even if that computer is full.
+/// The key must be [missing](super::missing).
+pub fn keep_key(
+    state: &mut dyn State,
+    position: LogPosition,
+    command: &Command,
+    key: &SalvagedKey,
+) -> Result<(), StateError> {
+    // The sender of the key must not become a device of the computer.
+    let command = of_node(state, Source::new(command.source.node, ""), command.at)?;
+    let mut context = ApplyContext::new(state, position, &command)?;
+    salvage::keep_in_any_case(&mut context, key)?;
+    context.end();
+    Ok(())
+}
+
+/// Applies `change` to a computer as it is at the time `at`. If that returns `true`, the computer is stored, together
+/// with the rows that follow from it. Nothing is audited.
+pub fn edit_computer(
+    state: &mut dyn State,
+    (at, position): (Timestamp, LogPosition),
+    machine: &MachineRecord,
+    change: impl FnOnce(&dyn Rows, &mut Computer) -> Result<bool, StateError>,
+) -> Result<(), StateError> {
+    let command = of_node(state, Source::new(0, ""), at)?;
+    let mut context = ApplyContext::new(state, position, &command)?;
+    let mut edit = AccessEdit::without_caller(&context, machine)?;
+    if change(context.state, &mut edit.access)? {
+        edit.finish(&mut context)?;
+    }
+    debug_assert_eq!(context.heads, context.heads_before);
+    Ok(())
+}
+
+/// A command of the node in `source`. It only lends its identity and its time, and is never applied.
+pub fn of_node(rows: &dyn Rows, source: Source, at: Timestamp) -> Result<Command, StateError> {
+    let cluster = rows.required::<ClusterRecord>(ONLY_ROW)?.name;
+    let by = Identity { cluster, role: Role::Node, name: source.node.to_string() };
+    let (request, action) = (RequestId(uuid::Uuid::nil()), Action::Salvage(Vec::new()).into());
+    Ok(Command { request, at, by, source, action })
+}

@@ -1,0 +1,98 @@
+//! Brings the rows of feature levels 1 to 14 to [`FeatureLevel::FIRST`].
+//!
+//! | module | contents |
+//! |---|---|
+//! | `secrets` | builds the index of secrets, which levels up to 11 lack |
+//! | `replies` | limits the repetition of reveals that levels up to 11 have remembered |
+//! | `requests` | queues the requests that awaited a second officer up to level 12 |
+//! | `leavers` | stores the releases of names of level 12, and ends the assignments that should not have come back |
+//! | `released_names` | tells which of those releases were a leaver's |
+//!
+//! Two conversions remain in the domain. It derives the assignments of a computer from older rows when it reads that
+//! computer, and the leader joins computers that were stored under two names, because that needs the keyring.
+
+mod leavers;
+mod released_names;
+mod replies;
+mod requests;
+mod secrets;
+
+use strongroom_domain::cluster::ClusterRecord;
+use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, LevelFields, ReviewRecord};
+use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
+use strongroom_store::StoreError;
+use strongroom_values::ids::{LogPosition, Timestamp};
+
+/// The level that finds computers by names with spaces.
+const NAMES_WITH_SPACES: FeatureLevel = FeatureLevel(8);
+const OF_0_2: FeatureLevel = FeatureLevel(12);
+const OF_0_3: FeatureLevel = FeatureLevel(13);
+/// The level of 0.4.0, whose log entries come to the same result by today's rules.
+pub const LEVEL_OF_0_4: FeatureLevel = FeatureLevel(14);
+
+/// The level of `rows` as the release that wrote them saw it. `None` if the cluster was never initialised.
+///
+/// # Errors
+/// [`StoreError::State`] if a row cannot be read.
+pub fn stored_level(rows: &dyn Rows) -> Result<Option<FeatureLevel>, StoreError> {
+    if rows.row::<ClusterRecord>(ONLY_ROW)?.is_none() {
+        return Ok(None);
+    }
+    // Level 1 has no row.
+    Ok(Some(rows.row::<FeatureLevelRecord>(ONLY_ROW)?.map_or(FeatureLevel(1), |record| record.level)))
+}
+
+/// Converts the rows of an old feature level, and sets the level to [`FeatureLevel::FIRST`]. Rows that have that level
+/// already, and those of a cluster that was never initialised, stay as they are.
+///
+/// The result depends only on the arguments, and the audit trail does not change. The upgrade counts as made at the
+/// time `at`, but always after the last applied command.
+///
+/// # Errors
+/// [`StoreError::State`] if a row cannot be read. The caller must drop what this call wrote.
+pub fn raise_level(state: &mut dyn State, at: Timestamp, position: LogPosition) -> Result<(), StoreError> {
+    let Some(before) = stored_level(state)?.filter(|level| *level < FeatureLevel::FIRST) else {
+        return Ok(());
+    };
+    // The rules take what is older than the upgrade for the work of an old release.
+    let at = at.max(Timestamp(lookup::heads(state)?.last_stamp.0.saturating_add(1)));
+    note_review(state, before, at)?;
+    secrets::index(state, before < OF_0_2, at)?;
+    replies::limit_repeats(state)?;
+    if before < OF_0_3 {
+        requests::queue(state, at)?;
+    }
+    set_level(state, before, at)?;
+    Ok(leavers::migrate(state, before == OF_0_2, (at, position))?)
+}
+
+/// Says whether the leader must check the names of all computers again.
+fn note_review(state: &mut dyn State, before: FeatureLevel, at: Timestamp) -> Result<(), StateError> {
+    if before < NAMES_WITH_SPACES {
+        state.delete::<ReviewRecord>(ONLY_ROW);
+    }
+    if before < LEVEL_OF_0_4 && state.rows::<MachineRecord>(&[], None, 1)?.is_empty() {
+        state.put(&ReviewRecord { done_at: at });
+    }
+    Ok(())
+}
+
+/// Writes the level, with the two times up to which the rules take data as old.
+fn set_level(state: &mut dyn State, before: FeatureLevel, at: Timestamp) -> Result<(), StateError> {
+    let mut raised_at = at;
+    if before >= OF_0_2 {
+        let old: FeatureLevelRecord = state.required(ONLY_ROW)?;
+        if before < LEVEL_OF_0_4 && LevelFields::read(state, ONLY_ROW)?.is_none() {
+            LevelFields { proofs_since: old.raised_at }.put(state, ONLY_ROW);
+        }
+        if before >= OF_0_3 {
+            raised_at = old.raised_at;
+        }
+    }
+    state.put(&FeatureLevelRecord { level: FeatureLevel::FIRST, raised_at });
+    Ok(())
+}

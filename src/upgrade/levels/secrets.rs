@@ -1,0 +1,38 @@
+//! Builds the index of secrets. No key changes: if a secret was revealed before the upgrade, a copy is marked as
+//! disclosed when it is next sent.
+
+use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::keys::sources::{IndexProgress, SecretRecord};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::{RowsExt as _, State, StateError, StateExt as _};
+use strongroom_values::ids::Timestamp;
+use strongroom_values::key_state::KeyState;
+
+const PAGE_KEYS: usize = 512;
+
+/// Indexes all keys if the index `is_missing`. Otherwise it finishes an index that an old release has begun.
+pub(super) fn index(state: &mut dyn State, is_missing: bool, at: Timestamp) -> Result<(), StateError> {
+    let mut after = state.row::<IndexProgress>(ONLY_ROW)?.map(|progress| progress.after);
+    if after.is_some() {
+        state.delete::<IndexProgress>(ONLY_ROW);
+    } else if !is_missing {
+        return Ok(());
+    }
+    while let keys = lookup::keys_after(state, after, PAGE_KEYS)?
+        && let Some(last) = keys.last()
+    {
+        after = Some(last.id);
+        for key in keys {
+            let mut secret = SecretRecord::read(state, key.fingerprint)?;
+            let MachineKeyState { key, history } = MachineKeyState::of(state, key)?;
+            let seen_at = history.disclosed_at.or((key.state == KeyState::Disclosed).then_some(at));
+            secret.seen_at = secret.seen_at.or(seen_at);
+            if !secret.keys.contains(&key.id) {
+                secret.add(key.id);
+            }
+            state.put(&secret);
+        }
+    }
+    Ok(())
+}

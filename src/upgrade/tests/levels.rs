@@ -1,0 +1,208 @@
+//! Rows of old feature levels come to what the release 0.4.0 made of them.
+//!
+//! `testdata/levels.lz4` has states that the tests of that release built by the rules of the levels 1 to 13, and some in
+//! which a migration was under way. It cannot be made again, because those rules are gone. Its lines are:
+//!
+//! | line | meaning |
+//! |---|---|
+//! | `case NAME LEVEL TIME INDEX` | begins a case, which 0.4.0 raised to level 14 at that time and log index |
+//! | `row TABLE KEY VALUE` | a row before the raise |
+//! | `put TABLE KEY VALUE`, `delete TABLE KEY` | a change by the raise, or by the migrations that it began |
+//! | `gets KEY USER` | a user who got that key afterwards |
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use strongroom_domain::command::Reply;
+use strongroom_domain::command::requests::RequestRow;
+use strongroom_domain::keys::rotation::keys_of;
+use strongroom_domain::latest::ComputerFacts;
+use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::salvage::LastEnding;
+use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord};
+use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::{Row, RowsExt as _, StateError, StateExt as _, Table};
+use strongroom_rows::{Tables, TablesMut};
+use strongroom_values::ids::{LogPosition, Timestamp};
+
+use crate::levels::{LEVEL_OF_0_4, raise_level, stored_level};
+
+/// Encoded rows, by table and key.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct RawRows(BTreeMap<(u8, Vec<u8>), Bytes>);
+
+impl RawRows {
+    pub fn all<R: Row>(&self) -> Vec<R> {
+        self.rows(&[], None, usize::MAX).unwrap()
+    }
+
+    fn of_tables(&self, is_wanted: impl Fn(u8) -> bool) -> Vec<(&(u8, Vec<u8>), &Bytes)> {
+        self.0.iter().filter(|((table, _), _)| is_wanted(*table)).collect()
+    }
+}
+
+impl Tables for RawRows {
+    fn get(&self, table: u8, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        Ok(self.0.get(&(table, key.to_vec())).cloned())
+    }
+
+    fn range(
+        &self,
+        table: u8,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StateError> {
+        let rows = self.0.range((table, prefix.to_vec())..);
+        let rows = rows.take_while(|((own, key), _)| *own == table && key.starts_with(prefix));
+        let rows = rows.filter(|((_, key), _)| Some(&key[..]) > after);
+        Ok(rows.take(limit).map(|(_, value)| value.clone()).collect())
+    }
+}
+
+impl TablesMut for RawRows {
+    fn set(&mut self, table: u8, key: &[u8], encode: &dyn Fn(&mut Vec<u8>)) {
+        let mut value = Vec::new();
+        encode(&mut value);
+        self.0.insert((table, key.to_vec()), value.into());
+    }
+
+    fn unset(&mut self, table: u8, key: &[u8]) {
+        self.0.remove(&(table, key.to_vec()));
+    }
+}
+
+struct Case {
+    name: String,
+    level: FeatureLevel,
+    at: Timestamp,
+    position: LogPosition,
+    before: RawRows,
+    by_0_4: RawRows,
+    gets: Vec<String>,
+}
+
+impl Case {
+    fn all() -> Vec<Self> {
+        let text =
+            lz4_flex::block::decompress_size_prepended(include_bytes!("../testdata/levels.lz4")).unwrap();
+        let cases = Vec::from_iter(str::from_utf8(&text).unwrap().split("\n\n").map(Self::read));
+        assert!(cases.len() > 100);
+        cases
+    }
+
+    fn read(text: &str) -> Self {
+        let mut lines = text.lines();
+        let head = Vec::from_iter(lines.next().unwrap().split(' '));
+        let (mut before, mut by_0_4, mut gets) = (RawRows::default(), RawRows::default(), Vec::new());
+        let bytes = |hex: &str| HEXLOWER.decode(hex.as_bytes()).unwrap();
+        for line in lines {
+            match Vec::from_iter(line.split(' '))[..] {
+                [kind @ ("row" | "put"), table, key, value] => {
+                    let (key, value) = ((table.parse().unwrap(), bytes(key)), Bytes::from(bytes(value)));
+                    before.0.extend((kind == "row").then(|| (key.clone(), value.clone())));
+                    by_0_4.0.insert(key, value);
+                }
+                ["delete", table, key] => by_0_4.unset(table.parse().unwrap(), &bytes(key)),
+                _ => gets.push(line.to_owned()),
+            }
+        }
+        Self {
+            name: head[1].to_owned(),
+            level: FeatureLevel(head[2].parse().unwrap()),
+            at: Timestamp(head[3].parse().unwrap()),
+            position: LogPosition { term: 1, index: head[4].parse().unwrap() },
+            before,
+            by_0_4,
+            gets,
+        }
+    }
+
+    fn raised(&self) -> RawRows {
+        let mut rows = self.before.clone();
+        raise_level(&mut rows, self.at, self.position).unwrap();
+        rows
+    }
+}
+
+fn is_of_trail(table: u8) -> bool {
+    [Table::Audit as u8, Table::Heads as u8].contains(&table)
+}
+
+#[test]
+fn the_rows_become_those_that_0_4_0_has_made() {
+    for case in Case::all() {
+        assert_eq!(stored_level(&case.before).unwrap(), Some(case.level), "{}", case.name);
+        let (mut raised, mut expected) = (case.raised(), case.by_0_4.clone());
+        let level: FeatureLevelRecord = raised.required(ONLY_ROW).unwrap();
+        assert_eq!(level.level, FeatureLevel::FIRST);
+        raised.put(&FeatureLevelRecord { level: LEVEL_OF_0_4, ..level });
+        // 0.4.0 has left these as they were, and has derived their limit at each retry.
+        for row in expected.all::<RequestRow>() {
+            if let Reply::Revealed(shown) = &row.reply {
+                let converted: RequestRow = raised.required(&row.key()).unwrap();
+                assert!(
+                    matches!(&converted.reply, Reply::Repeatable(same, limit) if same == shown && limit.shown_at == shown.at)
+                );
+                expected.put(&converted);
+            }
+        }
+        // 0.4.0 has audited the users that it removed, and this row points at such a record.
+        [&mut raised, &mut expected].into_iter().for_each(|rows| LastEnding::delete(rows, ONLY_ROW));
+        let differing = Vec::from_iter(
+            raised
+                .0
+                .keys()
+                .chain(expected.0.keys())
+                .filter(|key| !is_of_trail(key.0) && raised.0.get(key) != expected.0.get(key)),
+        );
+        assert!(differing.is_empty(), "{}: {differing:?}", case.name);
+    }
+}
+
+#[test]
+fn the_same_users_get_each_key_as_after_the_upgrade_to_0_4_0() {
+    for case in Case::all() {
+        let (rows, mut gets) = (case.raised(), Vec::new());
+        for machine in rows.all::<MachineRecord>() {
+            let computer = ComputerFacts::read(&rows, &machine, case.at).unwrap();
+            for key in keys_of(&rows, &machine).unwrap() {
+                let holders = computer.holders(&rows, &key).unwrap();
+                gets.extend(holders.iter().map(|holder| format!("gets {} {}", key.key.id, holder.user)));
+            }
+        }
+        assert_eq!(gets, case.gets, "{}", case.name);
+    }
+}
+
+#[test]
+fn the_audit_trail_stays_as_it_is_and_a_second_raise_changes_nothing() {
+    for case in Case::all() {
+        let raised = case.raised();
+        assert_eq!(raised.of_tables(is_of_trail), case.before.of_tables(is_of_trail), "{}", case.name);
+        let mut again = raised.clone();
+        raise_level(&mut again, Timestamp(u64::MAX), case.position).unwrap();
+        assert_eq!(again, raised, "{}", case.name);
+    }
+}
+
+#[test]
+fn the_rows_of_level_14_change_only_in_their_level() {
+    for case in Case::all().into_iter().filter(|case| case.level.0 >= 12) {
+        let mut rows = case.by_0_4.clone();
+        raise_level(&mut rows, Timestamp(u64::MAX), case.position).unwrap();
+        let old: FeatureLevelRecord = case.by_0_4.required(ONLY_ROW).unwrap();
+        assert_eq!(rows.required::<FeatureLevelRecord>(ONLY_ROW).unwrap().raised_at, old.raised_at);
+        rows.put(&old);
+        assert_eq!(rows, case.by_0_4, "{}", case.name);
+    }
+}
+
+#[test]
+fn the_rows_of_a_cluster_that_was_never_initialised_stay_empty() {
+    let mut rows = RawRows::default();
+    raise_level(&mut rows, Timestamp(1), LogPosition { term: 1, index: 1 }).unwrap();
+    assert_eq!((stored_level(&rows).unwrap(), rows), (None, RawRows::default()));
+}

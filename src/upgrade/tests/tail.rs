@@ -1,0 +1,192 @@
+//! The commands of an old log are executed by today's rules.
+
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::{Action, Command, Escrow, Reply, Reveal};
+use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
+use strongroom_domain::latest::Credential;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::StateExt as _;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::testing::{apply, command, escrow, identity, initialize, machine, reveal};
+use strongroom_values::ids::{DeviceId, LogPosition, Role};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::{Fingerprint, Sealed};
+
+use super::levels::RawRows;
+use super::old_record;
+use crate::OldEntry;
+
+struct Tail {
+    rows: RawRows,
+    index: u64,
+    level: FeatureLevel,
+}
+
+impl Tail {
+    /// A whole history, in which an importer has sent key 1. Like every command up to level 12 that came with a
+    /// certificate issued by hand, that one names no credential.
+    fn new() -> Self {
+        let mut tail = Self { rows: RawRows::default(), index: 0, level: FeatureLevel(1) };
+        tail.run(Role::Node, initialize(1));
+        tail.run(Role::Node, Action::RaiseFeatureLevel(FeatureLevel(12)));
+        tail.run(Role::Importer, Action::Escrow(escrow(1)));
+        tail
+    }
+
+    fn run(&mut self, role: Role, action: Action) -> Command {
+        let command = command(self.index.into(), role, action);
+        self.execute(&command);
+        command
+    }
+
+    fn execute(&mut self, command: &Command) {
+        self.index += 1;
+        let (position, record) = (LogPosition { term: 1, index: self.index }, old_record(&[command]));
+        OldEntry::of(position, &record).unwrap().execute(&mut self.rows, &mut self.level).unwrap();
+    }
+
+    fn key(&self, number: u128) -> Option<KeyRecord> {
+        lookup::key(&self.rows, escrow(number).key_id).unwrap()
+    }
+
+    fn state_of(&self, number: u128) -> Option<KeyState> {
+        self.key(number).map(|key| key.state)
+    }
+
+    fn is_rotation_due(&self) -> bool {
+        lookup::machine(&self.rows, &machine()).unwrap().unwrap().rotation_owed_since.is_some()
+    }
+
+    /// For each reveal in the audit trail, whether its key was shown.
+    fn reveals(&self) -> Vec<bool> {
+        let events = self.rows.all::<AuditRecord>().into_iter().map(|record| record.event.into_released());
+        let was_shown = |event| match event {
+            Some(AuditEvent::Reveal { denied, .. }) => Some(denied.is_none()),
+            _ => None,
+        };
+        events.filter_map(was_shown).collect()
+    }
+}
+
+#[test]
+fn a_whole_history_begins_at_todays_level_and_each_raise_keeps_its_audit_record() {
+    let mut tail = Tail::new();
+    tail.run(Role::Node, Action::RaiseFeatureLevel(FeatureLevel(12)));
+    tail.run(Role::Auditor, Action::RaiseFeatureLevel(FeatureLevel(14)));
+    assert_eq!(lookup::feature_level(&tail.rows).unwrap(), FeatureLevel::FIRST);
+    assert_eq!((tail.level, tail.state_of(1)), (FeatureLevel(12), Some(KeyState::Active)));
+    let events = Vec::from_iter(tail.rows.all::<AuditRecord>().into_iter().map(|record| record.event));
+    let raised = AuditEvent::FeatureLevelRaised { level: FeatureLevel(12) };
+    assert_eq!(events, [AuditEvent::ClusterInitialized.into(), raised.into()]);
+}
+
+#[test]
+fn a_device_that_is_named_behind_the_address_is_not_trusted_like_a_certificate_issued_by_hand() {
+    let (mut tail, device) = (Tail::new(), DeviceId::of(b"key"));
+    let mut sent = command(9, Role::Agent, Action::Escrow(escrow(2)));
+    (sent.by, sent.source.credential) = (identity(Role::Agent, "PC-0001"), Credential::Device(device));
+    tail.execute(&sent);
+    let access = lookup::access(&tail.rows, &machine()).unwrap().unwrap();
+    assert!(access.device(device).is_some() && !access.is_authoritative(Some(device)));
+}
+
+#[test]
+fn a_reveal_that_todays_rules_refuse_is_recorded_once_as_shown_and_a_retry_gets_no_key() {
+    let mut tail = Tail::new();
+    // The plain help desk must name a user of the computer.
+    let asked = tail.run(Role::Helpdesk, reveal());
+    tail.execute(&asked);
+    assert_eq!(
+        (tail.reveals(), tail.state_of(1), tail.is_rotation_due()),
+        (vec![true], Some(KeyState::Disclosed), true)
+    );
+    let retry = apply(&mut tail.rows, LogPosition { term: 2, index: 9 }, &asked).unwrap();
+    assert!(matches!(retry, Reply::Refused(_)), "{retry:?}");
+}
+
+#[test]
+fn a_reveal_that_todays_rules_grant_is_recorded_once_and_can_be_repeated() {
+    let mut tail = Tail::new();
+    let asked = tail.run(Role::HelpdeskAdvanced, reveal());
+    let retry = apply(&mut tail.rows, LogPosition { term: 2, index: 9 }, &asked).unwrap();
+    assert!(matches!(retry, Reply::Revealed(_)), "{retry:?}");
+    assert_eq!((tail.reveals(), tail.is_rotation_due()), (vec![true], true));
+}
+
+#[test]
+fn a_reveal_that_no_release_would_grant_stays_refused() {
+    let mut tail = Tail::new();
+    tail.run(Role::Auditor, reveal());
+    let unknown = Reveal { key_id: escrow(2).key_id, user: None, reason: "lost PIN".to_owned() };
+    tail.run(Role::HelpdeskAdvanced, Action::Reveal(unknown));
+    assert_eq!((tail.reveals(), tail.is_rotation_due()), (vec![false; 2], false));
+}
+
+#[test]
+fn what_level_14_has_refused_stays_refused() {
+    let mut tail = Tail::new();
+    tail.run(Role::Node, Action::RaiseFeatureLevel(FeatureLevel(14)));
+    tail.run(Role::Helpdesk, reveal());
+    // It names no credential.
+    tail.run(Role::Importer, Action::Escrow(escrow(2)));
+    assert_eq!((tail.reveals(), tail.is_rotation_due(), tail.key(2)), (vec![false], false, None));
+}
+
+#[test]
+fn a_key_that_todays_rules_take_for_that_of_another_computer_is_stored_as_disputed() {
+    let mut tail = Tail::new();
+    // Up to level 6 this was a computer of its own, and the key is sealed for that name.
+    let other_name = Escrow { machine: "PC-0001.corp.example".parse().unwrap(), ..escrow(2) };
+    let sent = tail.run(Role::Importer, Action::Escrow(other_name.clone()));
+    tail.execute(&sent);
+    let key = tail.key(2).unwrap();
+    assert_eq!(
+        (key.state, key.machine, key.sealed),
+        (KeyState::Disputed, other_name.machine, other_name.sealed)
+    );
+    assert_eq!((tail.rows.all::<KeyRecord>().len(), tail.state_of(1)), (2, Some(KeyState::Active)));
+}
+
+#[test]
+fn a_key_of_a_full_computer_is_stored_as_disputed() {
+    let mut tail = Tail::new();
+    let key = tail.key(1).unwrap();
+    for number in 2..=KEYS_PER_MACHINE_MAX as u128 {
+        let key_id = escrow(number).key_id;
+        tail.rows.put(&KeyRecord { id: key_id, ..key.clone() });
+        tail.rows.put(&MachineKey { machine: machine(), key_id, fingerprint: key.fingerprint });
+    }
+    // No more keys may be archived on this day.
+    for number in [1, 4_096] {
+        tail.rows.put(&OlderKey { machine: machine(), number, key_id: key.id, at: key.escrowed_at });
+    }
+    tail.run(Role::Importer, Action::Escrow(escrow(9_999)));
+    assert_eq!(
+        (tail.state_of(9_999), tail.rows.all::<MachineKey>().len()),
+        (Some(KeyState::Disputed), KEYS_PER_MACHINE_MAX)
+    );
+    assert!(tail.rows.all::<OlderKey>().iter().any(|row| row.key_id == escrow(9_999).key_id));
+}
+
+#[test]
+fn a_key_that_no_release_would_accept_is_not_stored_and_replaces_none() {
+    let mut tail = Tail::new();
+    let before = tail.rows.all::<KeyRecord>();
+    tail.run(Role::Auditor, Action::Escrow(escrow(2)));
+    let sealed = Sealed { key_version: 7, ..escrow(3).sealed };
+    tail.run(Role::Importer, Action::Escrow(Escrow { sealed, ..escrow(3) }));
+    tail.run(Role::Importer, Action::Escrow(Escrow { fingerprint: Fingerprint([9; 32]), ..escrow(1) }));
+    assert_eq!(tail.rows.all::<KeyRecord>(), before);
+}
+
+#[test]
+fn a_purge_that_todays_rules_refuse_deletes_nothing() {
+    let mut tail = Tail::new();
+    for officer in ["olga", "otto"] {
+        let purge = Action::Filing(Filing::Correct(Correction::Purge { machine: machine() }), Vec::new());
+        let by = identity(Role::Officer, officer);
+        tail.execute(&Command { by, ..command(tail.index.into(), Role::Officer, purge) });
+    }
+    assert_eq!(tail.state_of(1), Some(KeyState::Active));
+}
