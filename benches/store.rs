@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::command::{Action, Command, Escrow};
 use strongroom_domain::reports::lookup;
 use strongroom_store::log::{Log, LogOptions};
@@ -94,8 +94,8 @@ fn command(request: u64, role: Role, action: Action) -> Command {
         request: RequestId(Uuid::from_u128(request.into())),
         at: Timestamp(request),
         by: Identity::new("acme".parse().expect("a name"), role, "1").expect("an identity"),
-        source: Source { node: 1, address: String::new() }.into(),
-        action: action.into(),
+        source: RecordedSource { node: 1, address: String::new() }.into(),
+        action,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::latest::AgentReport;
+use strongroom_domain::compliance::agent::AgentReport;
 use strongroom_domain::machines::reported::facts::{ERROR_TEXT_MAX_BYTES, VOLUMES_MAX};
 use strongroom_domain::machines::reported::{
     ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use strongroom_domain::access::approvals::PURGE_DAYS_MIN;
-use strongroom_domain::latest;
 use strongroom_domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
 use strongroom_domain::state::StateError;
 use strongroom_protocol::proto;
@@ -59,7 +58,7 @@ impl PolicyCommand {
 
 impl SetArgs {
     async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let policy = latest::Policy::from_json(&self.document(POLICY_MAX_BYTES)?)?;
+        let policy = Policy::from_json(&self.document(POLICY_MAX_BYTES)?)?;
         if self.dry_run {
             return print_valid(printer);
         }
@@ -68,7 +67,7 @@ impl SetArgs {
         let replaces = self.replaces.unwrap_or(old.version);
         let version = client.set_policy(&policy.to_json(), replaces).await;
         let version = version.map_err(|error| not_set(error.into(), "policy"))?;
-        if let Some(old) = latest::Policy::stored(&old.policy).ok().filter(|_| old.version == replaces) {
+        if let Some(old) = Policy::stored(&old.policy).ok().filter(|_| old.version == replaces) {
             note_changes(&json!(old), &json!(policy), printer);
         }
         print_set("the policy", version, printer)
@@ -152,7 +151,7 @@ fn text_of(shown: &proto::ShowPolicyResponse, policy: &Policy) -> String {
     };
     let mut lines = vec![("version", shown.version.to_string()), ("set", set)];
     lines.extend(settings(policy));
-    let narrowed = latest::Policy::stored(&shown.policy).unwrap_or_default().added.desk_groups;
+    let narrowed = &policy.desk_groups;
     if !narrowed.is_empty() {
         let each = narrowed.iter().map(|(name, patterns)| format!("{name}: only {patterns:?}"));
         lines.push(("help desk groups", self::lines(each)));
@@ -173,6 +172,7 @@ fn settings(policy: &Policy) -> Vec<(&'static str, String)> {
         users,
         retention,
         invitations,
+        desk_groups: _,
     } = policy;
     let kinds_of = |kinds: &[_]| match kinds {
         [] => "nothing".to_owned(),
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn a_setting_that_a_file_omits_is_named_as_changed() {
-        let policy = |text| json!(latest::Policy::from_json(text).unwrap());
+        let policy = |text| json!(Policy::from_json(text).unwrap());
         let old = policy(r#"{"limits": {"person_per_hour": 5}, "groups": {"board": ["CEO-*"]}}"#);
         assert_eq!(
             changes("", &old, &policy("{}")),
@@ -278,10 +278,10 @@ mod tests {
 
     #[test]
     fn the_whole_output_of_show_is_a_file_for_set() {
-        let policy = latest::Policy::from_json(r#"{"limits": {"person_per_hour": 5}}"#).unwrap();
+        let policy = Policy::from_json(r#"{"limits": {"person_per_hour": 5}}"#).unwrap();
         let shown = proto::ShowPolicyResponse { policy: policy.to_json(), ..Default::default() };
         let text = policy_in(&serde_json::to_string_pretty(&shown).unwrap()).unwrap();
-        assert_eq!(latest::Policy::from_json(&text).unwrap(), policy);
+        assert_eq!(Policy::from_json(&text).unwrap(), policy);
         assert_eq!(policy_in(&policy.to_json()), None);
     }
 

@@ -2,7 +2,7 @@
 
 use strongroom_client::ClientError;
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::latest::Reason;
+use strongroom_domain::access::records::reason::Reason;
 use strongroom_protocol::metadata::{DENIAL_KEY, EXPLANATION_KEY};
 use strongroom_protocol::proto::RevealWarning;
 use strongroom_util::error::sentence;
@@ -128,7 +128,7 @@ fn next_step(cause: Option<DenialCause>, message: &str, is_escalated: bool) -> O
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::latest::Denial;
+    use strongroom_domain::access::records::denial::Denial;
     use strongroom_values::ids::Role;
 
     use super::*;

@@ -11,7 +11,6 @@
 //! |---|---|
 //! | `testing` | a replica in memory, for tests |
 //! | [`apply`] | the effect of each command, by the same topics |
-//! | `latest` | today's form of each type that has grown, collected from the topics |
 //! | [`reports`] | lookups, the search, and reports for people |
 //! | [`command`] | the commands and their answers |
 //! | `salvage` | the changes that come back from a lost history |
@@ -22,7 +21,7 @@
 //! | [`machines`] | machines, and what devices and imports say about them |
 //! | [`policy`] | which role may do what, and the policy of reveals |
 //! | [`cluster`] | members, the keyring, backups, and the clusters that this one has replaced |
-//! | [`state`] | tables and rows, feature levels, and how stored types grow |
+//! | [`state`] | tables, rows and feature levels |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -33,7 +32,6 @@ pub mod cluster;
 pub mod command;
 pub mod compliance;
 pub mod keys;
-pub mod latest;
 pub mod machines;
 pub mod policy;
 pub mod reports;

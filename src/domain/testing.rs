@@ -12,7 +12,7 @@ use strongroom_values::secrets::SecretKind;
 use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
-use crate::access::credentials::source::Source;
+use crate::access::credentials::source::{Credential, RecordedSource, Source};
 use crate::apply::sealed_digest;
 use crate::apply::unapplied::{EntryRows, Unapplied};
 use crate::audit::AuditRecord;
@@ -23,10 +23,8 @@ use crate::command::{
     Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, ResealedKey,
     Reveal, SetPolicy,
 };
-use crate::latest;
 use crate::machines::reported::MachineReport;
 use crate::reports::lookup;
-use crate::state::growth::Grown;
 use crate::state::memory::Memory;
 use crate::state::{Row, State, StateError};
 
@@ -112,12 +110,11 @@ pub fn apply(state: &mut dyn State, position: LogPosition, command: &Command) ->
 
 /// Applies a command, and again with the sealings that it asks for, as a node does.
 pub fn apply_to_end(state: &mut Memory, position: LogPosition, command: &Command) -> Reply {
-    let again = |state: &mut Memory, action| {
-        apply_to_end(state, position, &Command { action: Grown::Released(action), ..command.clone() })
-    };
+    let again =
+        |state: &mut Memory, action| apply_to_end(state, position, &Command { action, ..command.clone() });
     let reply = apply(state, position, command).unwrap();
-    let Grown::Released(action) = command.action.clone() else { return reply };
-    match (reply, action) {
+    match (reply, command.action.clone()) {
+        (reply, Action::JoinSources { .. }) => reply,
         (Reply::NeedsSealing(requests), action) => again(state, action.with_sealings(sealings(requests))),
         (Reply::EscrowedMany(mut answers), action) => {
             for (place, answer) in answers.iter_mut().enumerate() {
@@ -165,8 +162,8 @@ pub fn command(request: u128, role: Role, action: Action) -> Command {
         request: RequestId(Uuid::from_u128(request)),
         at: Timestamp(1),
         by: identity(role, "1"),
-        source: Source { node: 1 + (request % 3) as u64, address: "192.0.2.7".to_owned() }.into(),
-        action: action.into(),
+        source: RecordedSource { node: 1 + (request % 3) as u64, address: "192.0.2.7".to_owned() }.into(),
+        action,
     }
 }
 
@@ -266,14 +263,10 @@ impl<'de> Deserializer<'de> for &mut Variants {
 }
 
 /// A test that names no credential means a certificate that was issued by hand.
-impl From<Source> for latest::Source {
-    fn from(source: Source) -> Self {
+impl From<RecordedSource> for Source {
+    fn from(source: RecordedSource) -> Self {
         let source = source.parsed();
-        if source.credential == latest::Credential::Unstated {
-            source.with(latest::Credential::IssuedByHand)
-        } else {
-            source
-        }
+        if source.credential == Credential::Unstated { source.with(Credential::IssuedByHand) } else { source }
     }
 }
 

@@ -8,8 +8,8 @@ use std::fmt;
 
 use strongroom_domain::access::approvals::need::{self, Need};
 use strongroom_domain::access::approvals::reveal::Approval;
-use strongroom_domain::access::{self};
-use strongroom_domain::latest::{Cause, Denial};
+use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::access::{self, Cause};
 use strongroom_domain::policy::document::{Policy, WithoutQuorum};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};

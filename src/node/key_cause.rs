@@ -6,7 +6,8 @@
 use std::sync::LazyLock;
 
 use strongroom_domain::access::disclosure::cause_for;
-use strongroom_domain::latest::{Cause, Problem, Reason};
+use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::access::{Cause, Problem};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_values::ids::{KeyId, UserName};

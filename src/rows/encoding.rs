@@ -1,5 +1,5 @@
-//! The encoding of everything on disk and between nodes: a version byte, then bincode (standard configuration: little endian,
-//! variable length integers). The only file that names bincode, so that another encoding can take its place under the next version.
+//! The encoding of Raft's messages, of the headers of files, and of the journal: a version byte, then bincode (standard
+//! configuration: little endian, variable length integers). Its types cannot grow, so rows are [records](crate::record).
 
 use bincode::config;
 use bincode::error::DecodeError;
@@ -13,7 +13,7 @@ pub const VERSION: u8 = 1;
 /// hundreds of members or a key package is far smaller.
 pub const VALUE_MAX_BYTES: usize = 16 * 1024 * 1024;
 /// Enough for most rows and commands, so that their buffer need not grow.
-const USUAL_BYTES: usize = 256;
+pub(crate) const USUAL_BYTES: usize = 256;
 
 /// Why bytes do not decode.
 #[derive(Debug, thiserror::Error)]
@@ -23,8 +23,8 @@ pub enum FormatError {
     #[error("the data is malformed: {0}")]
     Malformed(String),
     #[error(
-        "the data has format version {found}, but the older Strongroom release that tried to read it \
-         supports only up to version {VERSION}. Upgrade the host that runs the older release"
+        "the data has format version {found}, which the older Strongroom release that tried to read it \
+         does not support. Upgrade the host that runs the older release"
     )]
     Newer { found: u8 },
     #[error("the data is larger than the limit of {VALUE_MAX_BYTES} bytes")]
@@ -41,15 +41,10 @@ pub enum FormatError {
 /// Encodes `value`, with the version in front.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(USUAL_BYTES);
-    encode_into(value, &mut bytes);
-    bytes
-}
-
-/// As [`encode`], behind what `bytes` has.
-pub fn encode_into<T: Serialize + ?Sized>(value: &T, bytes: &mut Vec<u8>) {
     bytes.push(VERSION);
-    bincode::serde::encode_into_std_write(value, bytes, config::standard())
+    bincode::serde::encode_into_std_write(value, &mut bytes, config::standard())
         .expect("a vector takes every write, and every stored type has fields of known length only");
+    bytes
 }
 
 /// Decodes what [`encode`] made.

@@ -4,6 +4,7 @@
 //! A table is a number from 1 to 254. Its rows are ordered by the bytes of their keys.
 
 pub mod encoding;
+pub mod record;
 
 use bytes::Bytes;
 

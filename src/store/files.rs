@@ -64,6 +64,13 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), sync_dir)
 }
 
+/// A new folder in `parent`, for the owner only.
+pub(super) fn temporary_folder(parent: &Path) -> Result<tempfile::TempDir, StoreError> {
+    let private = fs::Permissions::from_mode(DIRECTORY_MODE);
+    let made = tempfile::Builder::new().prefix("strongroom-").permissions(private).tempdir_in(parent);
+    made.map_err(StoreError::io("creating a temporary folder in", parent))
+}
+
 /// Creates a file for the owner only; an existing file of that name is emptied.
 pub(super) fn create_file(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(true).write(true).read(true).mode(FILE_MODE).open(path)

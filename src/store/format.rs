@@ -6,6 +6,7 @@ use bytes::Bytes;
 pub use strongroom_rows::encoding::{
     FormatError, VALUE_MAX_BYTES, VERSION, check_version, decode, decode_within, encode,
 };
+pub use strongroom_rows::record;
 use strongroom_values::ids::LogPosition;
 
 use super::StoreError;

@@ -91,6 +91,7 @@
 //! | [`quarantine`] | why this node has taken itself out of service |
 //! | [`watermark`] | how far the log went, and that it came back shorter |
 //! | [`other_history`] | that a leader's log contradicts this node's |
+//! | [`rewritten`] | a temporary copy of a state with converted rows |
 //! | [`replaced`] | old states with rows that their replacement lacks |
 //! | [`remains`] | reading whatever is left on a damaged disk |
 //! | [`recovery`] | an unfinished restore from this node's own data |
@@ -125,6 +126,7 @@ pub mod remains;
 mod removal;
 pub mod replaced;
 pub mod reserve;
+pub mod rewritten;
 pub mod scan;
 mod scrub;
 mod shared;

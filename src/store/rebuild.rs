@@ -13,7 +13,7 @@ use super::shared::OpenDatabase;
 use super::snapshot::{SnapshotFile, Snapshots};
 
 /// Rows written to a fresh database at once.
-const LOAD_BATCH_ROWS: usize = 256;
+pub(super) const LOAD_BATCH_ROWS: usize = 256;
 
 /// Opens the database in use, if there is one.
 pub(super) fn open_current(dir: &DatabaseDir) -> Result<Option<OpenDatabase>, StoreError> {

@@ -83,7 +83,7 @@ impl CurrentState {
         let database = self.database.clone().ok_or(StoreError::Closed)?;
         let (rows, epoch) = self.memtable.share();
         let reads = (work.reads.clone(), Reader::Other);
-        Ok(View { database, position: self.applied.position, rows, reads, _epoch: epoch })
+        Ok(View { database, position: self.applied.position, rows, reads, _epoch: epoch, _folder: None })
     }
 }
 

@@ -27,6 +27,8 @@ pub struct View {
     /// Where its reads are counted, and for whom.
     pub(super) reads: (Counters<Reader>, Reader),
     pub(super) _epoch: Epoch,
+    /// The folder of a [temporary copy](View::rewritten).
+    pub(super) _folder: Option<Arc<tempfile::TempDir>>,
 }
 
 impl View {
@@ -183,7 +185,7 @@ pub(super) fn check_follows(
 
 /// On damaged files sled may panic instead of returning an error. That must not count as a bug of the reader: a background
 /// duty would stop the node at every start, before the scrub has found the damage and had it repaired.
-fn unless_damaged<T>(read: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+pub(super) fn unless_damaged<T>(read: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
     catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| {
         Err(StoreError::Damaged("the storage engine crashed while reading it".to_owned()))
     })

@@ -48,6 +48,18 @@ pub struct Standing {
     pub held: Option<Round>,
 }
 
+impl Standing {
+    /// Whether this node has every acknowledged entry that `other` has. Once there is a proposal, the old logs no longer matter.
+    fn covers(&self, other: &Self) -> bool {
+        other.is_complete && other.held <= self.held && (self.held.is_some() || other.old_end <= self.old_end)
+    }
+
+    /// Whether it has more than an old log. Executing a whole history by today's rules changes its audit trail.
+    fn has_state(&self) -> bool {
+        self.old_applied > 0 || self.held.is_some()
+    }
+}
+
 /// What a waiting node does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
@@ -67,16 +79,7 @@ pub enum Step {
 /// `voters` are those of the proposal that it holds, or else of its old log: two sets during a change.
 pub fn next_step(own: NodeId, waiting: &BTreeMap<NodeId, Standing>, voters: &[BTreeSet<NodeId>]) -> Step {
     let me = waiting[&own];
-    let is_majority = |counts: &dyn Fn(&Standing) -> bool| {
-        let count = |half: &BTreeSet<NodeId>| {
-            half.iter().filter_map(|id| waiting.get(id)).filter(|node| counts(node)).count()
-        };
-        !voters.is_empty() && voters.iter().all(|half| 2 * count(half) > half.len())
-    };
-    // Once there is a proposal, the old logs no longer matter.
-    let has_no_more = |other: &Standing| {
-        other.is_complete && other.held <= me.held && (me.held.is_some() || other.old_end <= me.old_end)
-    };
+    let is_majority = |counts: &dyn Fn(&Standing) -> bool| is_majority(waiting, voters, counts);
     if me.held.is_some_and(|round| round.source == own) && is_majority(&|node| node.held == me.held) {
         return Step::Install;
     }
@@ -89,28 +92,43 @@ pub fn next_step(own: NodeId, waiting: &BTreeMap<NodeId, Standing>, voters: &[BT
             if let Some((holder, _)) = waiting.iter().find(|(_, node)| node.held == latest) {
                 return Step::Fetch(round, *holder);
             }
-            if round.source == own && is_majority(&|node| node.promised == latest && has_no_more(node)) {
+            if round.source == own && is_majority(&|node| node.promised == latest && me.covers(node)) {
                 return Step::Propose(round);
             }
         }
     }
     let is_mine = latest.is_some_and(|round| round.source == own);
-    if !is_mine && best_source(waiting, voters) == Some(own) && is_majority(&has_no_more) {
+    if !is_mine && best_source(waiting, voters) == Some(own) {
         return Step::Promise(Round { number: latest.map_or(0, |round| round.number) + 1, source: own });
     }
     Step::Wait
 }
 
+fn is_majority(
+    waiting: &BTreeMap<NodeId, Standing>,
+    voters: &[BTreeSet<NodeId>],
+    counts: &dyn Fn(&Standing) -> bool,
+) -> bool {
+    let count = |half: &BTreeSet<NodeId>| {
+        half.iter().filter_map(|id| waiting.get(id)).filter(|node| counts(node)).count()
+    };
+    !voters.is_empty() && voters.iter().all(|half| 2 * count(half) > half.len())
+}
+
 /// The voter that should open the next round. That two nodes may disagree on this costs time, and nothing else.
 fn best_source(waiting: &BTreeMap<NodeId, Standing>, voters: &[BTreeSet<NodeId>]) -> Option<NodeId> {
+    // A voter that does not wait yet may have a state.
+    let do_all_wait = voters.iter().flatten().all(|id| waiting.contains_key(id));
     let may_propose = |id: &NodeId, node: &Standing| {
         voters.iter().any(|half| half.contains(id))
             && node.is_complete
             && (node.is_sound || node.held.is_some())
+            && (node.has_state() || do_all_wait)
+            && is_majority(waiting, voters, &|other| node.covers(other))
     };
     let best = waiting.iter().filter(|(id, node)| may_propose(id, node)).max_by_key(|(id, node)| {
         let is_source = node.held.is_some_and(|round| round.source == **id);
-        (node.held, is_source, node.old_end, node.old_applied, Reverse(**id))
+        (node.held, is_source, node.has_state(), node.old_end, node.old_applied, Reverse(**id))
     });
     best.map(|(id, _)| *id)
 }

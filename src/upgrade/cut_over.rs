@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::apply::unchecked;
-use strongroom_domain::audit::latest::{AddedEvent, Event};
-use strongroom_domain::latest::Source;
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_replication::storage::Storage;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
@@ -22,6 +23,7 @@ use strongroom_values::ids::{LogPosition, NodeId, Timestamp};
 use uuid::Uuid;
 
 use crate::agreement::{Round, Standing};
+use crate::old_log::OldLog;
 
 const NOTE: &str = "cut-over.json";
 
@@ -154,10 +156,13 @@ impl CutOver {
     ) -> Result<SnapshotFile, StoreError> {
         let Conversion { next: position, level, executed, .. } = self.conversion();
         let mut state = Transaction::over(storage.state_store.view()?);
+        if let Some(old_log) = OldLog::read(&state, OldLog::KEY)? {
+            OldLog { is_provisional: false, ..old_log }.put(&mut state, OldLog::KEY);
+        }
         if lookup::cluster(&state)?.is_some() {
             let command = unchecked::of_node(&state, Source::new(node, ""), now)?;
-            let event = AddedEvent::ClusterUpgraded { from_level: level, executed_again: executed };
-            unchecked::audit(&mut state, position, &command, Event::Added(event))?;
+            let event = AuditEvent::ClusterUpgraded { from_level: level, executed_again: executed };
+            unchecked::audit(&mut state, position, &command, event)?;
         }
         storage.state_store.snapshot_with(&state, position, membership, &self.new_folder()?)
     }

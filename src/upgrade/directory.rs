@@ -7,6 +7,7 @@
 //! The earlier release can still run on the old files afterwards. Until that ends, each start converts them again.
 
 use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_replication::storage::{Keeper, Storage, StorageOptions};
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, free_bytes};
@@ -22,15 +23,20 @@ use strongroom_values::ids::LogPosition;
 
 use crate::agreement::Standing;
 use crate::cut_over::{Conversion, CutOver};
-use crate::{OldEntry, Replay, are_old, blocking, converted};
+use crate::levels::LEVEL_OF_0_4;
+use crate::old_log::OldLog;
+use crate::{OldEntry, Replay, blocking, converted, is_of_earlier_release, loaded};
 
 /// Bytes of entries that are read at once.
 const READ_BYTES: usize = 1024 * 1024;
 /// Disk space that an upgrade needs at most, in sizes of the rows. There are three snapshots, which are the provisional
-/// one, the proposal and the leader's, and two databases of twice that size.
-const SPACE_FACTOR: u64 = 7;
+/// one, the proposal and the leader's, and two databases of twice that size. Today's rows are up to a quarter larger.
+const SPACE_FACTOR: u64 = 9;
 /// Disk space for the new log.
 const SPARE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// Keeps what matters of the entries of a log from some index on. It also gets the loaded state that the log continues.
+pub type KeepTail = Box<dyn FnOnce(&Log, View, u64) -> Result<(), StoreError> + Send>;
 
 /// Converts `directory`, if it has an earlier format, and has it use the result.
 ///
@@ -41,13 +47,14 @@ pub async fn convert(
     directory: &mut DataDir,
     options: &StorageOptions,
     keeper: &Keeper,
+    keep_tail: fn(&DataDir) -> KeepTail,
 ) -> Result<(), StoreError> {
     if !directory.has_earlier_format()? {
         return Ok(());
     }
     let (vote, conversion) = match open_old(directory, options, keeper).await {
         Ok(old) => {
-            let conversion = convert_state(directory, &old).await;
+            let conversion = convert_state(directory, &old, keep_tail).await;
             let closed = old.close().await;
             // A node that has never had an entry has nothing to convert.
             let Some(conversion) = conversion? else {
@@ -81,7 +88,8 @@ pub fn is_earlier<'a>(
     state: &View,
     mut log: impl Iterator<Item = (LogPosition, &'a [u8])>,
 ) -> Result<bool, StoreError> {
-    Ok(are_old(state)? || log.any(|(position, record)| OldEntry::of(position, record).is_some()))
+    Ok(is_of_earlier_release(state)?
+        || log.any(|(position, record)| OldEntry::of(position, record).is_some()))
 }
 
 /// Opens the old replica as its own release would.
@@ -91,9 +99,11 @@ async fn open_old(
     keeper: &Keeper,
 ) -> Result<Storage, StoreError> {
     let old = Storage::open(directory, options.clone(), keeper.clone()).await?;
+    let view = old.state_store.view()?;
+    let verified = blocking(move || view.verify()).await;
     // The conversion puts the state in the place of the log, so a state that is in doubt is rebuilt first.
-    if old.quarantine.current().is_none() || !old.can_rebuild()? {
-        return Ok(old);
+    if (verified.is_ok() && old.quarantine.current().is_none()) || !old.can_rebuild()? {
+        return verified.map(|()| old);
     }
     old.close().await?;
     drop(old);
@@ -103,7 +113,11 @@ async fn open_old(
     Ok(old)
 }
 
-async fn convert_state(directory: &mut DataDir, old: &Storage) -> Result<Option<Conversion>, StoreError> {
+async fn convert_state(
+    directory: &mut DataDir,
+    old: &Storage,
+    keep_tail: fn(&DataDir) -> KeepTail,
+) -> Result<Option<Conversion>, StoreError> {
     let (applied, log) = (old.state_store.applied(), old.log.state().map_err(StoreError::Log)?);
     let Some(old_end) = log.last.max(applied.position) else { return Ok(None) };
     let tail_bytes = old.log.bytes_since(applied.position.map(|at| at.index)).map_err(StoreError::Log)?;
@@ -114,15 +128,21 @@ async fn convert_state(directory: &mut DataDir, old: &Storage) -> Result<Option<
     }
     // The first entry of a log counts as committed.
     let provisional = log.committed.max(applied.position).unwrap_or_default();
-    // The chosen data may lack what follows, and then it comes back as after any change of the leader.
-    old.keep_from(provisional.index + 1).await?;
     let quarantine = old.quarantine.current();
     if let Some(quarantine) = quarantine {
         QuarantineNote::open(&directory.quarantine())?.set(quarantine)?;
     }
-    let (storage, snapshots) = (old.clone(), directory.snapshots());
+    let (storage, snapshots, keep_tail) = (old.clone(), directory.snapshots(), keep_tail(directory));
+    let old_applied = applied.index();
     let (level, executed) = blocking(move || {
-        let Tail { state, membership, level, executed } = execute_tail(&storage)?;
+        let view = loaded(&storage.state_store.view()?, &folder)?;
+        // The chosen data may lack what follows, and then it comes back as after any change of the leader.
+        keep_tail(&storage.log, view.clone(), provisional.index + 1)?;
+        let Tail { mut state, membership, level, executed } = execute_tail(&storage.log, &view)?;
+        let (committed, end) = (provisional.index, old_end.index);
+        let is_exact = Replay::behind(&view).level == LEVEL_OF_0_4;
+        OldLog { applied: old_applied, committed, end, is_exact, is_provisional: true }
+            .put(&mut state, OldLog::KEY);
         storage.state_store.snapshot_with(&state, provisional, membership, &Snapshots::open(&snapshots)?)?;
         Ok((level, executed))
     })
@@ -130,7 +150,7 @@ async fn convert_state(directory: &mut DataDir, old: &Storage) -> Result<Option<
     tracing::info!(%level, executed, index = old_end.index, "the data of an earlier release was converted");
     let standing = Standing {
         old_end,
-        old_applied: applied.index(),
+        old_applied,
         is_complete: old.doubt.current().is_none() && old.other_history.current().is_none(),
         is_sound: quarantine.is_none(),
         ..Standing::default()
@@ -155,11 +175,10 @@ struct Tail {
     executed: u64,
 }
 
-fn execute_tail(old: &Storage) -> Result<Tail, StoreError> {
-    let view = old.state_store.view()?;
+fn execute_tail(log: &Log, view: &View) -> Result<Tail, StoreError> {
     let (mut replay, mut state, mut membership, mut executed) =
-        (Replay::behind(&view), converted(&view)?, None, 0);
-    for entry in old.log.entries(view.position().map_or(0, |at| at.index + 1), u64::MAX, READ_BYTES) {
+        (Replay::behind(view), converted(view)?, None, 0);
+    for entry in log.entries(view.position().map_or(0, |at| at.index + 1), u64::MAX, READ_BYTES) {
         let (position, record) = entry.map_err(StoreError::Log)?;
         replay.include(&mut state, position, &record)?;
         executed += u64::from(OldEntry::of(position, &record).is_some());

@@ -1,26 +1,27 @@
 //! The log entries of releases up to 0.4.0. They hold commands, which every replica has executed for itself.
 
 use bytes::{Buf as _, Bytes};
+use serde::{Deserialize, Serialize};
+use strongroom_domain::access::credentials::source::{Credential, RecordedSource, Source};
 use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey, disputed};
 use strongroom_domain::apply::unchecked;
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, Command, Escrow, Reply, SalvagedKey};
-use strongroom_domain::latest::{AddedAction, Credential, StoredCommand};
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{RowsExt as _, StateError};
 use strongroom_rows::{Tables, TablesMut};
 use strongroom_store::StoreError;
-use strongroom_store::format::{self, FormatError};
-use strongroom_values::ids::LogPosition;
+use strongroom_store::format::FormatError;
+use strongroom_values::ids::{Identity, LogPosition, RequestId, Timestamp};
 use strongroom_values::key_state::KeyState;
 
 use crate::levels::LEVEL_OF_0_4;
+use crate::old;
 
 /// The version and the kind of such a log record. At least one command follows, each behind a length of four bytes.
 const HEADER: &[u8] = &[1, 1];
@@ -52,13 +53,13 @@ impl<'a> OldEntry<'a> {
             |error: FormatError| StoreError::Entry { index: self.position.index, reason: error.to_string() };
         for bytes in self.encoded_commands().map_err(undecodable)? {
             let command = decode(bytes).map_err(undecodable)?;
-            if let Some(&Action::RaiseFeatureLevel(raised)) = command.action.released() {
+            if let Action::RaiseFeatureLevel(raised) = command.action {
                 // The state has a higher level by now. Without the record, all later ones would get other numbers.
                 let reply = command.apply(state, self.position)?.reply;
                 if matches!(reply, Reply::FeatureLevel(_)) && raised > *level {
                     *level = raised;
                     let event = AuditEvent::FeatureLevelRaised { level: raised };
-                    unchecked::audit(state, self.position, &command, event.into())?;
+                    unchecked::audit(state, self.position, &command, event)?;
                 }
             } else if *level == LEVEL_OF_0_4 {
                 command.apply(state, self.position)?;
@@ -87,13 +88,30 @@ impl<'a> OldEntry<'a> {
     }
 }
 
-fn decode(bytes: &[u8]) -> Result<Command, FormatError> {
-    let mut command = format::decode(bytes).map(StoredCommand::into_command)?;
-    // Up to level 12, the credential is text behind the caller's address.
-    if command.source.credential == Credential::Unstated {
-        command.source = command.source.to_released().parsed();
-    }
-    Ok(command)
+/// The plain record of a command.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct OldCommand {
+    pub request: RequestId,
+    pub at: Timestamp,
+    pub by: Identity,
+    /// Up to level 12, the credential is text behind the caller's address.
+    pub source: RecordedSource,
+    pub action: (Option<CommandFields>, Action),
+}
+
+/// What a command has from level 13 on.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CommandFields {
+    pub credential: Credential,
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Result<Command, FormatError> {
+    let OldCommand { request, at, by, source, action: (fields, action) } = old::decode("Command", bytes)?;
+    let source = match fields {
+        Some(CommandFields { credential }) => Source::new(source.node, source.address).with(credential),
+        None => source.parsed(),
+    };
+    Ok(Command { request, at, by, source, action })
 }
 
 /// Up to level 12, an agent or an importer without a credential had a certificate that was issued by hand.
@@ -114,8 +132,7 @@ fn execute_generously(
     if lookup::cluster(state)?.is_none_or(|cluster| cluster.name != command.by.cluster) {
         return command.apply(state, position).map(drop);
     }
-    if let Grown::Released(Action::Reveal(reveal)) | Grown::Added(AddedAction::Escalate(reveal)) =
-        &command.action
+    if let Action::Reveal(reveal) | Action::Escalate(reveal) = &command.action
         && !matches!(command.apply(&mut DryRun(state), position)?.reply, Reply::Revealed(_))
         && unchecked::record_as_shown(state, position, command, reveal)?
     {
@@ -123,8 +140,7 @@ fn execute_generously(
     }
     let (keys, reply) = (keys_in(command, position), command.apply(state, position)?.reply);
     // Every release that has this command has asked for the sealings too, and has then proposed it again.
-    let is_first_round =
-        matches!((command.action.released(), &reply), (Some(Action::Filing(..)), Reply::NeedsSealing(_)));
+    let is_first_round = matches!((&command.action, &reply), (Action::Filing(..), Reply::NeedsSealing(_)));
     if is_first_round || matches!(reply, Reply::Escrowed(_)) {
         return Ok(());
     }
@@ -187,26 +203,21 @@ fn keys_in(command: &Command, position: LogPosition) -> Vec<UnappliedKey> {
     let imported = |escrow| offered(escrow, KeyState::Disputed);
     let salvaged = |found: &SalvagedKey| UnappliedKey { key: found.key.clone(), is_salvaged: true };
     match &command.action {
-        Grown::Released(Action::Salvage(keys)) | Grown::Added(AddedAction::HandedOverKeys(keys)) => {
-            keys.iter().map(salvaged).collect()
+        Action::Salvage(keys) | Action::HandedOverKeys(keys) => keys.iter().map(salvaged).collect(),
+        Action::Escrow(escrow) => vec![offered(escrow, KeyState::Active)],
+        Action::EscrowPending(escrow) => vec![offered(escrow, KeyState::Pending)],
+        Action::Filing(Filing::Escrow(escrow, state), _) => vec![offered(escrow, *state)],
+        Action::EscrowMany(keys) => keys.iter().map(|key| imported(&key.escrow)).collect(),
+        Action::ImportKeys(keys) => keys.iter().map(|key| imported(&key.escrow)).collect(),
+        Action::Filing(Filing::ImportKeys(keys), _) => {
+            keys.iter().map(|(key, _)| imported(&key.escrow)).collect()
         }
-        Grown::Released(action) => match action {
-            Action::Escrow(escrow) => vec![offered(escrow, KeyState::Active)],
-            Action::EscrowPending(escrow) => vec![offered(escrow, KeyState::Pending)],
-            Action::Filing(Filing::Escrow(escrow, state), _) => vec![offered(escrow, *state)],
-            Action::EscrowMany(keys) => keys.iter().map(|key| imported(&key.escrow)).collect(),
-            Action::ImportKeys(keys) => keys.iter().map(|key| imported(&key.escrow)).collect(),
-            Action::Filing(Filing::ImportKeys(keys), _) => {
-                keys.iter().map(|(key, _)| imported(&key.escrow)).collect()
-            }
-            _ => Vec::new(),
-        },
-        Grown::Added(_) => Vec::new(),
+        _ => Vec::new(),
     }
 }
 
 fn keyring_in(command: &Command) -> Option<&KeyringRecord> {
-    match command.action.released()? {
+    match &command.action {
         Action::Initialize(first) => Some(&first.keyring),
         Action::AdmitNode(admit) => Some(&admit.keyring),
         Action::RemoveNode(remove) => Some(&remove.keyring),

@@ -2,10 +2,13 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `entries` | the log entries of releases up to 0.4.0, which hold commands |
-//! | `levels` | the rows of their feature levels |
-//! | `replay` | reads both in today's format, for a backup or an old disk |
+//! | `old` | decodes what releases up to 0.4.0 have stored into plain records |
+//! | `load` | makes today's rows of those |
+//! | `entries` | the log entries of those releases, which hold commands |
+//! | `levels` | what the rows of their feature levels lack |
+//! | `replay` | reads a state and its log in today's format, for a backup or an old disk |
 //! | `directory` | converts a data directory, beside its old files |
+//! | `old_log` | what the result remembers of the old log |
 //! | [`agreement`] | how the nodes choose whose converted data the cluster goes on with |
 //! | `cut_over` | what a node keeps on its disk until then |
 //! | `tests` | among them the bytes that releases have stored, which must keep decoding |
@@ -15,15 +18,20 @@ mod cut_over;
 mod directory;
 mod entries;
 mod levels;
+mod load;
+mod old;
+mod old_log;
 mod replay;
 
 use strongroom_store::StoreError;
 use strongroom_util::task::spawn_blocking;
 
 pub use self::cut_over::CutOver;
-pub use self::directory::{convert, is_earlier};
+pub use self::directory::{KeepTail, convert, is_earlier};
 pub use self::entries::OldEntry;
-pub use self::replay::{Replay, are_old, converted, readable};
+pub use self::load::{cut_off_keys, decode_row, is_of_earlier_release, loaded, loaded_in_part};
+pub use self::old_log::comparable_upto;
+pub use self::replay::{Replay, converted, readable};
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,

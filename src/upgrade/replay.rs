@@ -1,4 +1,4 @@
-//! Reads a state and the log behind it in today's format, whichever release has written them. Only memory changes.
+//! Reads a [loaded](crate::loaded) state and the log behind it as today's, whichever release has written them. Only memory changes.
 
 use bytes::Bytes;
 use strongroom_domain::state::Rows;
@@ -12,8 +12,8 @@ use strongroom_values::ids::{LogPosition, Timestamp};
 use crate::OldEntry;
 use crate::levels::{raise_level, stored_level};
 
-/// Whether an earlier release has written `rows`.
-pub fn are_old(rows: &dyn Rows) -> Result<bool, StoreError> {
+/// Whether `rows` have the feature level of an earlier release.
+fn are_old(rows: &dyn Rows) -> Result<bool, StoreError> {
     Ok(stored_level(rows)?.is_some_and(|level| level < FeatureLevel::FIRST))
 }
 
@@ -40,7 +40,7 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// For the entries behind `view`, which is as its release has stored it.
+    /// For the entries behind `view`, which is not [converted] yet.
     pub fn behind(view: &View) -> Self {
         // Every old cluster has begun at level 1.
         Self { level: stored_level(view).ok().flatten().unwrap_or(FeatureLevel(1)) }

@@ -10,6 +10,7 @@ pub struct Sealed {
     /// The version of the data key.
     pub key_version: u32,
     /// The nonce, drawn at random for this secret.
+    #[serde(with = "serde_bytes")]
     pub nonce: [u8; 12],
     /// Ciphertext and tag.
     #[serde(with = "serde_bytes")]

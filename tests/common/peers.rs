@@ -55,7 +55,7 @@ pub async fn propose(client: &mut PeerClient, body: Vec<u8>) -> Result<Committed
         client.propose_many(ProposeManyRequest { commands: vec![command] }).await?.into_inner().outcomes;
     assert_eq!(outcomes.len(), 1);
     match outcomes.remove(0).outcome.expect("something became of it") {
-        Outcome::Committed(body) => Ok(format::decode(&body).expect("an answer")),
+        Outcome::Committed(body) => Ok(format::record::decode(&body).expect("an answer")),
         Outcome::Refusal(ForwardedRefusal { code, message, .. }) => Err(Status::new(code.into(), message)),
     }
 }

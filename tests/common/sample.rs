@@ -1,6 +1,6 @@
 //! Sample commands that fill a state.
 
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Escrow, Initialize, Reveal};
 use strongroom_values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
@@ -13,8 +13,8 @@ pub fn command(request: u64, role: Role, name: &str, action: Action) -> Command 
         request: RequestId(Uuid::from_u128(request.into())),
         at: Timestamp(1_700_000_000_000 + request),
         by: Identity::new("acme".parse().unwrap(), role, name).unwrap(),
-        source: Source { node: 1, address: "192.0.2.7".to_owned() }.into(),
-        action: action.into(),
+        source: RecordedSource { node: 1, address: "192.0.2.7".to_owned() }.into(),
+        action,
     }
 }
 

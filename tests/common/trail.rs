@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use strongroom_client::RecoveredKey;
 use strongroom_domain::audit;
-use strongroom_domain::audit::latest::{AddedEvent, Event};
 use strongroom_domain::audit::{AuditEvent, AuditRecord, line};
 use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
-use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::{NodeStatus, ReadAuditRequest, StatusResponse};
 use strongroom_replication::storage::StorageOptions;
 use strongroom_store::directory::DataDir;
@@ -72,10 +70,18 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
     records
 }
 
-/// The records of a running node after `head`, without the events of releases after 0.2.0. The whole chain is checked.
+/// The records of a running node after `head`, without those that nodes and imports add by themselves. The whole chain is checked.
 pub async fn audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
     let mut records = chain_after(test, node, head).await;
-    records.retain(|record| record.event.released().is_some());
+    records.retain(|record| {
+        !matches!(
+            record.event,
+            AuditEvent::NodeMoved { .. }
+                | AuditEvent::ChangeSalvaged { .. }
+                | AuditEvent::UsersImported { .. }
+                | AuditEvent::ClusterUpgraded { .. }
+        )
+    });
     records
 }
 
@@ -101,8 +107,8 @@ async fn chain_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<A
 pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
     let mut records = chain_after(test, node, head).await;
     let is_salvaged = |last: &mut AuditRecord| {
-        matches!(last.event, Event::Released(AuditEvent::KeySalvaged { .. }))
-            || matches!(last.event, Event::Added(AddedEvent::ChangeSalvaged { .. }))
+        matches!(last.event, AuditEvent::KeySalvaged { .. })
+            || matches!(last.event, AuditEvent::ChangeSalvaged { .. })
     };
     while records.pop_if(is_salvaged).is_some() {}
     records
@@ -112,8 +118,8 @@ pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHe
 pub fn named(records: &[AuditRecord]) -> BTreeMap<JournalPlace, usize> {
     let mut named = BTreeMap::new();
     for record in records {
-        if let Grown::Released(AuditEvent::RevealReconciled { place, .. })
-        | Grown::Released(AuditEvent::RevealRepeated { place, .. }) = &record.event
+        if let AuditEvent::RevealReconciled { place, .. } | AuditEvent::RevealRepeated { place, .. } =
+            &record.event
         {
             *named.entry(*place).or_default() += 1;
         }
@@ -132,10 +138,8 @@ pub fn shown(records: &[AuditRecord]) -> BTreeMap<String, usize> {
     let mut shown = BTreeMap::new();
     for record in records {
         let reason = match &record.event {
-            Grown::Released(AuditEvent::Reveal { reason, denied: None, .. }) => reason,
-            Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) if reveal.was_shown() => {
-                &reveal.reason
-            }
+            AuditEvent::Reveal { reason, denied: None, .. } => reason,
+            AuditEvent::RevealReconciled { reveal, .. } if reveal.was_shown() => &reveal.reason,
             _ => continue,
         };
         *shown.entry(reason.clone()).or_default() += 1;

@@ -6,9 +6,8 @@ use common::*;
 use futures_util::stream;
 use hyper_util::rt::TokioIo;
 use strongroom_config::Config;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::command::{Action, Command, Reveal};
-use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::server::{Server, ServerError, StopSignals, initialize};
 use strongroom_protocol::proto::peer::{
@@ -110,14 +109,14 @@ fn command_from(node: NodeId) -> Vec<u8> {
         request: RequestId(Uuid::new_v4()),
         at: Timestamp(1),
         by: "spiffe://test/helpdesk-advanced/desk".parse().expect("an identity"),
-        source: Source { node, address: "192.0.2.1:1".to_owned() }.into(),
-        action: Grown::Released(Action::Reveal(Reveal {
+        source: RecordedSource { node, address: "192.0.2.1:1".to_owned() }.into(),
+        action: Action::Reveal(Reveal {
             key_id: KeyId(Uuid::new_v4()),
             user: None,
             reason: "locked out".parse().expect("a reason"),
-        })),
+        }),
     };
-    format::encode(&command.stored())
+    format::record::encode(&command)
 }
 
 #[track_caller]

@@ -8,8 +8,6 @@ use serde_json::Value;
 use strongroom_domain::access::disclosure::DENIALS_PER_HOUR_MAX;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
-use strongroom_protocol::proto::StatusResponse;
-use strongroom_values::ids::NodeId;
 use uuid::Uuid;
 
 use crate::common::steps::{done, escrow, peer, refused};

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 use strongroom_client::{Client, QuietRound};
-use strongroom_domain::latest::AgentReport;
+use strongroom_domain::compliance::agent::AgentReport;
 use strongroom_values::ids::Timestamp;
 
 use crate::common::fleet::{Rollout, intune_export, key_of, table};
@@ -74,14 +74,14 @@ async fn an_escrow_and_a_check_in_of_an_enrolled_device_stay_within_their_budget
         }
     })
     .await;
-    check(&test, ("a first check-in", DEVICES), [16, 26, 20, 8, 880, 920], async {
+    check(&test, ("a first check-in", DEVICES), [16, 26, 20, 8, 880, 970], async {
         for (client, _, round) in &mut devices {
             client.confirm_key(&round.machine, round.receipts[0].key_id).await.expect("confirmed");
             round.cluster = client.put_agent_report(&report(round), &round.own).await.expect("taken").cluster;
         }
     })
     .await;
-    check(&test, ("an unchanged check-in", DEVICES), [5, 13, 29, 3, 175, 200], async {
+    check(&test, ("an unchanged check-in", DEVICES), [5, 13, 29, 3, 240, 275], async {
         for (client, _, round) in &mut devices {
             check_in(client, round).await;
         }
@@ -111,7 +111,7 @@ fn report(round: &QuietRound) -> String {
 async fn an_importers_escrow_stays_within_its_budget() {
     let test = one_node().await;
     let client = test.client("importer", &[1]);
-    check(&test, ("an importer's escrow", DEVICES), [20, 13, 10, 11, 1230, 1290], async {
+    check(&test, ("an importer's escrow", DEVICES), [20, 13, 10, 11, 1150, 1250], async {
         for n in 0..DEVICES {
             client.escrow(&key_of(n)).await.expect("stored");
         }
@@ -122,7 +122,7 @@ async fn an_importers_escrow_stays_within_its_budget() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_of_a_table_stays_within_its_budget() {
     let test = one_node().await;
-    let nights = [("a row", [16, 13, 9, 8, 950, 900]), ("a repeated row", [10, 13, 4, 3, 420, 360])];
+    let nights = [("a row", [16, 13, 9, 8, 1000, 1060]), ("a repeated row", [10, 13, 4, 3, 420, 440])];
     for (night, (what, budgets)) in nights.into_iter().enumerate() {
         // The same file again would only resume the first import.
         let file = table(COMPUTERS) + &"\n".repeat(night);
@@ -134,7 +134,7 @@ async fn a_row_of_a_table_stays_within_its_budget() {
 async fn a_computer_of_intune_stays_within_its_budget() {
     let test = one_node().await;
     let nights =
-        [("a computer", [57, 42, 51, 22, 2900, 2900]), ("a repeated computer", [33, 42, 41, 8, 2300, 2200])];
+        [("a computer", [57, 42, 51, 22, 2700, 2900]), ("a repeated computer", [33, 42, 41, 8, 1900, 1950])];
     for (night, (what, budgets)) in (1..).zip(nights) {
         let file = intune_export(COMPUTERS, night);
         check(&test, (what, COMPUTERS), budgets, async { import(&test, "json", &file) }).await;

@@ -4,9 +4,8 @@
 use futures_util::StreamExt as _;
 use serde_json::Value;
 use strongroom_client::Deposit;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::command::{Action, Command, Escrow, Reply};
-use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::NodeStatus;
 use strongroom_values::ids::{KeyId, NodeId, RequestId, Timestamp};
 use strongroom_values::sealed::{Fingerprint, Sealed};
@@ -152,12 +151,12 @@ pub async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
         request: RequestId(Uuid::new_v4()),
         at: Timestamp(1),
         by: "spiffe://test/importer/migration".parse().expect("an identity"),
-        source: Source { node: from, address: String::new() }.into(),
-        action: Grown::Released(Action::Escrow(escrow)),
+        source: RecordedSource { node: from, address: String::new() }.into(),
+        action: Action::Escrow(escrow),
     };
     let mut caller = caller_as(test, from, leader, true).await;
     let committed =
-        propose(&mut caller, strongroom_store::format::encode(&command.stored())).await.expect("taken");
+        propose(&mut caller, strongroom_store::format::record::encode(&command)).await.expect("taken");
     assert!(matches!(committed.reply, Reply::Escrowed(_)), "{committed:?}");
     key(7)
 }

@@ -5,7 +5,6 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 use strongroom_directory::mock::{BASE, Controller, Object, PASSWORD, sid};
-use strongroom_protocol::proto::StatusResponse;
 
 use crate::common::trail::settled_audit_after;
 use crate::common::*;

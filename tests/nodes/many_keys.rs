@@ -7,7 +7,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom_protocol::proto::StatusResponse;
 use strongroom_values::ids::NodeId;
 
 use crate::common::steps::{done, escrow, refused};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::latest::{AgentReport, HardwareTest};
+use strongroom_domain::compliance::agent::{AgentReport, HardwareTest};
 use strongroom_domain::machines::reported::DeviceError;
 use strongroom_node::raft::now;
-use strongroom_protocol::proto::{Consistency, StatusResponse};
+use strongroom_protocol::proto::Consistency;
 use strongroom_values::ids::{MachineId, NodeId};
 use strongroom_values::requirements::MayChange;
 

@@ -6,7 +6,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::{FindRequest, StatusResponse};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{KeyId, NodeId};
@@ -194,11 +193,10 @@ async fn keys_lost_by_a_rolled_back_majority_return_with_the_node_that_has_them(
     let given_back = |status: &StatusResponse| status.nodes.iter().all(|node| node.states_set_aside == 0);
     test.cluster.wait_for("nothing left aside", SOON, &ALL, given_back).await.expect("all is given back");
     let trail = trail::audit_after(&test, restored, ChainHead::default()).await;
-    let salvaged =
-        trail.iter().filter(|record| matches!(record.event, Grown::Released(AuditEvent::KeySalvaged { .. })));
+    let salvaged = trail.iter().filter(|record| matches!(record.event, AuditEvent::KeySalvaged { .. }));
     assert_eq!(salvaged.count(), lost.len(), "each on record once");
     let seen = trail.iter().filter(|record| {
-        matches!(&record.event, Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) if reveal.reason == "before the loss")
+        matches!(&record.event, AuditEvent::RevealReconciled { reveal, .. } if reveal.reason == "before the loss")
     });
     assert_eq!(seen.count(), 2, "who saw what is on record again");
     for (deposit, receipt) in &kept {

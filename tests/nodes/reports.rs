@@ -13,7 +13,7 @@ use strongroom_node::service::report::REPORTS_MAX;
 use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
 use strongroom_protocol::proto::{
     Consistency, GetComplianceRequest, PutManyRequest, PutManyResponse, ReportHeader, ReportRequest,
-    ReportRow, StatusResponse, UploadOutcome,
+    ReportRow, UploadOutcome,
 };
 use strongroom_values::ids::{NodeId, Timestamp};
 use tokio::sync::mpsc;

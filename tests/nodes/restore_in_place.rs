@@ -161,7 +161,7 @@ async fn audit_of(test: &TestCluster, node: NodeId) -> (ClusterId, Vec<AuditEven
         "the chain is whole"
     );
     storage.close().await.expect("closed");
-    (cluster, records.into_iter().filter_map(|record| record.event.released().cloned()).collect())
+    (cluster, records.into_iter().map(|record| record.event).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]

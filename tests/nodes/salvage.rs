@@ -6,7 +6,6 @@ use std::process::{Command, Output};
 use serde_json::Value;
 use strongroom_client::Deposit;
 use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::server::offline::OfflineDisk;
 use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
@@ -114,8 +113,7 @@ async fn missing_keys_are_salvaged_from_the_disk_of_an_old_node() {
     let recovered = desk.recover(taken, "locked out", None).await.expect("shown");
     assert!(same(&recovered.secret, &other.secret), "what came under its id meanwhile");
     let trail = audit_after(&test, 1, ChainHead::default()).await;
-    let salvaged =
-        trail.iter().filter(|record| matches!(record.event, Grown::Released(AuditEvent::KeySalvaged { .. })));
+    let salvaged = trail.iter().filter(|record| matches!(record.event, AuditEvent::KeySalvaged { .. }));
     assert_eq!(salvaged.count(), lost.len(), "each is on record once");
 }
 

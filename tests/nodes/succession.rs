@@ -142,7 +142,7 @@ async fn an_old_node_with_keys_outside_its_state_asks_to_keep_its_disk() {
     test.cluster.stop_all().await.expect("stopped");
     let cut_off = trail::data(&test, 2).join("cut-off");
     fs::create_dir_all(&cut_off).expect("a folder");
-    fs::write(cut_off.join("1.keys"), format::encode(&unapplied_escrow())).expect("written");
+    fs::write(cut_off.join("1.keys"), format::record::encode(&unapplied_escrow())).expect("written");
     fs::create_dir(trail::data(&test, 3).join("base/replaced-99")).expect("a folder");
 
     restore(&test, 1);

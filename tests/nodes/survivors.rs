@@ -6,10 +6,9 @@ use std::fs;
 use prost::Message as _;
 use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::access::changes::AccessAction;
-use strongroom_domain::access::credentials::source::{Source, Subject};
+use strongroom_domain::access::credentials::source::{RecordedSource, Subject};
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::command::{Action, Command};
-use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use strongroom_protocol::proto::RecoverRequest;
@@ -118,7 +117,7 @@ async fn without_a_quorum_the_survivor_with_the_newer_state_decides() {
     }
     assert_eq!(recorded(&test, &five).await, once(&["by gRPC", "by portal"]));
     for record in audit_after(&test, 1, ChainHead::default()).await {
-        if let Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) = record.event {
+        if let AuditEvent::RevealReconciled { reveal, .. } = record.event {
             assert_eq!(reveal.source.node, fresh, "the record names the node that decided: {reveal:?}");
         }
     }
@@ -133,7 +132,7 @@ async fn a_peer_gets_a_key_only_sealed_and_only_for_the_account_that_has_the_nam
     let user = |name| Identity::new(cluster.clone(), Role::SelfService, name).expect("a name");
     let source = |account| {
         let subject = Subject::new("https://login.corp.example", account).expect("a subject");
-        Source { node: 1, address: "192.0.2.7:4000".to_owned() }.with_subject(&subject)
+        RecordedSource { node: 1, address: "192.0.2.7:4000".to_owned() }.with_subject(&subject)
     };
     for (account, name, user_name) in
         [("owner", "corp/user1", r"CORP\user1"), ("other", "corp/user2", r"CORP\user2")]
@@ -145,11 +144,9 @@ async fn a_peer_gets_a_key_only_sealed_and_only_for_the_account_that_has_the_nam
             at: strongroom_node::service::now(),
             by,
             source: source(account).into(),
-            action: action.into(),
+            action,
         };
-        peers::propose(&mut peer, format::encode(&strongroom_domain::testing::logged(&sign_in)))
-            .await
-            .expect("bound");
+        peers::propose(&mut peer, format::record::encode(&sign_in)).await.expect("bound");
     }
     let mut ask = async |account| {
         let (request_id, key_id) = (Uuid::new_v4().to_string(), key(1).to_string());

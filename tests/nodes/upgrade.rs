@@ -7,12 +7,11 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use strongroom_client::Deposit;
-use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_replication::storage::{Storage, StorageOptions};
 use strongroom_store::directory::{DIRECTORY_FORMAT, DataDir};
 use strongroom_store::format::{Payload, VERSION};
-use strongroom_values::ids::{LogPosition, NodeId};
+use strongroom_values::ids::LogPosition;
 
 use crate::common::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::latest::AgentReport;
+use strongroom_domain::compliance::agent::AgentReport;
 use strongroom_domain::machines::reported::facts::RECOVERY_KEYS_MAX;
 use strongroom_domain::machines::reported::{Code, DevicePolicy, VolumeReport};
 use strongroom_values::words::{

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use strongroom_domain::latest::AgentReport;
+use strongroom_domain::compliance::agent::AgentReport;
 use strongroom_domain::machines::reported::{
     ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,
 };

@@ -10,7 +10,7 @@ use std::sync::{Mutex, OnceLock};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use strongroom_client::{ClientError, QuietAnswers, QuietRound};
-use strongroom_domain::latest::AgentReport;
+use strongroom_domain::compliance::agent::AgentReport;
 use strongroom_domain::machines::reported::ComplianceDocument;
 use strongroom_protocol::proto::{Directory, RotationKey};
 use strongroom_protocol::tls::Tls;

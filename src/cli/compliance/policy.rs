@@ -5,7 +5,6 @@ use serde_json::json;
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::compliance::groups::GroupSettings;
 use strongroom_domain::compliance::policy::POLICY_MAX_BYTES;
-use strongroom_domain::latest;
 use strongroom_protocol::proto;
 use strongroom_protocol::proto::json::known;
 use strongroom_values::requirements::MayChange;
@@ -39,7 +38,7 @@ impl CompliancePolicyCommand {
         match self {
             Self::Set(set) => {
                 let text = set.document(POLICY_MAX_BYTES)?;
-                let policy = latest::CompliancePolicy::from_json(&text)?;
+                let policy = CompliancePolicy::from_json(&text)?;
                 if set.dry_run {
                     return print_valid(printer);
                 }
@@ -47,15 +46,11 @@ impl CompliancePolicyCommand {
                 let old = client.compliance_policy(set.consistency()).await?;
                 let replaces = set.replaces.unwrap_or(old.version);
                 // The compact form leaves out a `null` for `may_change`, which must arrive.
-                let text = if latest::CompliancePolicy::names(&text, "may_change") {
-                    text
-                } else {
-                    policy.to_json()
-                };
+                let text = if CompliancePolicy::names_may_change(&text) { text } else { policy.to_json() };
                 let version = client.set_compliance_policy(&text, replaces).await;
                 let version = version.map_err(|error| not_set(error.into(), "compliance policy"))?;
                 if let Some(old) =
-                    latest::CompliancePolicy::stored(&old.policy).ok().filter(|_| old.version == replaces)
+                    CompliancePolicy::stored(&old.policy).ok().filter(|_| old.version == replaces)
                 {
                     note_changes(&json!(old), &json!(policy), printer);
                 }
@@ -67,14 +62,14 @@ impl CompliancePolicyCommand {
             }
             Self::Show { machine: None, read: ConsistencyArgs { consistency } } => {
                 let shown = global.client()?.compliance_policy(consistency).await?;
-                let policy = latest::CompliancePolicy::stored(&shown.policy).map_err(unknown_policy)?;
+                let policy = CompliancePolicy::stored(&shown.policy).map_err(unknown_policy)?;
                 printer.result(&shown, || text_of(&shown, &policy))
             }
         }
     }
 }
 
-fn text_of(shown: &proto::ShowCompliancePolicyResponse, policy: &latest::CompliancePolicy) -> String {
+fn text_of(shown: &proto::ShowCompliancePolicyResponse, policy: &CompliancePolicy) -> String {
     let CompliancePolicy {
         required,
         minimum_cipher,
@@ -87,7 +82,8 @@ fn text_of(shown: &proto::ShowCompliancePolicyResponse, policy: &latest::Complia
         enforce,
         organisation,
         groups,
-    } = &policy.released;
+        may_change,
+    } = policy;
     let set = match shown.set_at_ms {
         Some(at) => format!("{}, by {}", minute(at), who(&shown.set_by)),
         None => "never: this is the default policy".to_owned(),
@@ -108,7 +104,7 @@ fn text_of(shown: &proto::ShowCompliancePolicyResponse, policy: &latest::Complia
         ("grace period", format!("{grace_days} days")),
         ("stale", format!("after {stale_days} days")),
         ("rotation overdue", format!("after {rotation_days} days")),
-        match policy.added.may_change {
+        match may_change {
             Some(may_change) => ("agents may change", may_change.to_string()),
             None => ("agents enforce it", yes_or_no(*enforce)),
         },

@@ -1,6 +1,6 @@
 //! A machine, in words and tables.
 
-use strongroom_domain::latest::Cause;
+use strongroom_domain::access::Cause;
 use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyAnswer, KeyFacts, MachineFacts, UserFacts,
 };

@@ -38,4 +38,7 @@ pub mod records;
 pub(crate) mod updates;
 
 #[doc(inline)]
+pub use self::computer::Computer;
+pub use self::computer::facts::ComputerFacts;
+pub use self::decision::cause::{Cause, Problem};
 pub use self::records::machine_access::MachineAccess;

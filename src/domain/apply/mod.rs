@@ -54,18 +54,17 @@ use self::machines::{correction, inventory, labels, review};
 pub use self::salvage::{SALVAGED_PER_ENTRY_MAX_BYTES, missing, salvaged};
 use crate::access::approvals::second;
 use crate::access::changes::AccessAction;
-use crate::access::credentials::source::SUBJECT_MAX_BYTES;
+use crate::access::credentials::source::{Credential, SUBJECT_MAX_BYTES, Source};
 use crate::access::people::leavers::{Disabled, blocks_caller};
-use crate::audit::{AuditRecord, Heads};
+use crate::access::records::denial::Denial;
+use crate::audit::{AuditEvent, AuditRecord, Heads};
 use crate::cluster::ClusterRecord;
 use crate::command::filing::{Filing, SealedCopy, SealingRequest};
-use crate::command::{Action, Command, Reply};
-use crate::latest::{AddedAction, Answer, Credential, Denial, Event, Source};
+use crate::command::{Action, Answer, Command, Reply};
 pub use crate::policy::reason::{REASON_MAX_BYTES, check_reason};
 use crate::policy::{Operation, allows, is_second};
 use crate::reports::lookup;
 use crate::state::cache::Cached;
-use crate::state::growth::Grown;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, State, StateError, StateExt as _};
 
@@ -130,9 +129,9 @@ impl<'a> ApplyContext<'a> {
         command: &'a Command,
     ) -> Result<(Self, Option<Arc<ClusterRecord>>), ApplyError> {
         let cluster = state.shared::<ClusterRecord>(ONLY_ROW)?;
-        let cluster_name = match (&cluster, command.action.released()) {
+        let cluster_name = match (&cluster, &command.action) {
             (Some(cluster), _) => &cluster.name,
-            (None, Some(Action::Initialize(first))) => &first.name,
+            (None, Action::Initialize(first)) => &first.name,
             (None, _) => return Err(Refusal::Conflict(
                 "the cluster is not initialised yet. Finish `strongroom setup`, or run `strongroom init` if \
                  you use your own CA"
@@ -159,8 +158,7 @@ impl<'a> ApplyContext<'a> {
         }
         // Sign-outs and sign-in records are accepted even for a disabled account: a node retries them until they are
         // committed, and they grant no access.
-        let is_about_session =
-            matches!(command.action.released(), Some(Action::SignOut(_) | Action::NoteSignIn(_)));
+        let is_about_session = matches!(command.action, Action::SignOut(_) | Action::NoteSignIn(_));
         if !is_about_session && blocks_caller(state, &command.by, &command.source.credential)? {
             return Err(Disabled::refusal().into());
         }
@@ -189,11 +187,7 @@ impl<'a> ApplyContext<'a> {
     }
 
     fn dispatch(&mut self, cluster: Option<&ClusterRecord>) -> Result<Reply, ApplyError> {
-        let action = match &self.command.action {
-            Grown::Released(action) => action,
-            Grown::Added(added) => return self.dispatch_added(added),
-        };
-        match action {
+        match &self.command.action {
             Action::Initialize(initialize) => nodes::initialize(self, cluster, initialize),
             Action::Escrow(escrow) => escrow::apply(self, &Offer::direct(escrow, KeyState::Active)),
             Action::EscrowPending(escrow) => escrow::apply(self, &Offer::direct(escrow, KeyState::Pending)),
@@ -232,6 +226,23 @@ impl<'a> ApplyContext<'a> {
             Action::ChangeRecipients(change, keyring) => recipients::apply(self, change, keyring.as_ref()),
             Action::StoreList(list, part) => revocation::apply(self, list, part),
             Action::ExpireAudit => audit_expiry::apply(self),
+            Action::MoveNode(place) => nodes::relocate(self, place),
+            Action::ReportAgent { report, own: agent_report } => agents::report(self, report, agent_report),
+            Action::HandedOverKeys(keys) => salvage::apply_handed_over(self, keys),
+            Action::SalvageChanges { changes, is_handed_over } => {
+                salvage::changes::apply(self, changes, *is_handed_over)
+            }
+            Action::RequireApproval(is_on) => control::switch(self, *is_on),
+            Action::Escalate(reveal) => reveal::apply(self, reveal, true),
+            Action::LiftBlock(name) => denials::lift(self, name),
+            Action::AskMany(asked) => control::many::ask(self, asked),
+            Action::RevealMany(page) => control::many::show(self, page),
+            Action::JoinSources { links, facts, sealings } => {
+                self.sealings = sealings;
+                machines::sources::apply(self, links, facts)
+            }
+            Action::ImportAccounts(accounts) => leavers::import(self, accounts),
+            Action::StoreRevokingList(list, part) => revocation::apply_revoking(self, list, part),
             Action::Access(action) => match action {
                 AccessAction::Change(machine, change) => machine_change::apply(self, machine, change),
                 AccessAction::Label(labels) => labels::apply(self, labels),
@@ -244,42 +255,6 @@ impl<'a> ApplyContext<'a> {
             Action::Filing(filing, sealings) => {
                 self.sealings = sealings;
                 self.dispatch_filing(filing)
-            }
-        }
-    }
-
-    fn dispatch_added(&mut self, action: &'a AddedAction) -> Result<Reply, ApplyError> {
-        match *action {
-            AddedAction::MoveNode(ref place) => nodes::relocate(self, place),
-            AddedAction::ReportAgent { ref report, own: ref agent_report } => {
-                agents::report(self, report, agent_report)
-            }
-            AddedAction::HandedOverKeys(ref keys) => salvage::apply_handed_over(self, keys),
-            AddedAction::SalvageChanges { ref changes, is_handed_over } => {
-                salvage::changes::apply(self, changes, is_handed_over)
-            }
-            AddedAction::RequireApproval(is_on) => control::switch(self, is_on),
-            AddedAction::Escalate(ref reveal) => reveal::apply(self, reveal, true),
-            AddedAction::LiftBlock(ref name) => denials::lift(self, name),
-            AddedAction::AskMany(ref asked) => control::many::ask(self, asked),
-            AddedAction::RevealMany(ref page) => control::many::show(self, page),
-            AddedAction::JoinSources { ref links, ref facts, ref sealings } => {
-                self.sealings = sealings;
-                machines::sources::apply(self, links, facts)
-            }
-            AddedAction::ImportAccounts(ref accounts) => leavers::import(self, accounts),
-            AddedAction::StoreRevokingList(ref list, ref part) => {
-                revocation::apply_revoking(self, list, part)
-            }
-            #[cfg(test)]
-            AddedAction::Example(ref machine) => {
-                if let Some(reply) = requests::answered(self)? {
-                    return Ok(reply);
-                }
-                self.audit(Grown::Added(crate::latest::AddedEvent::ExampleNoted {
-                    machine: machine.clone(),
-                }));
-                requests::remember(self, Reply::Noted)
             }
         }
     }
@@ -311,7 +286,7 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// Appends to the audit chain and returns the sequence of the new record.
-    fn audit(&mut self, event: impl Into<Event>) -> u64 {
+    fn audit(&mut self, event: AuditEvent) -> u64 {
         let record = AuditRecord {
             sequence: self.heads.audit.sequence + 1,
             previous: self.heads.audit.hash,
@@ -319,7 +294,7 @@ impl<'a> ApplyContext<'a> {
             by: self.command.by.clone(),
             source: self.command.source.for_audit(),
             position: self.position,
-            event: event.into(),
+            event,
         };
         self.state.put_new(&record);
         self.decided.note(&record);

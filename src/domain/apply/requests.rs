@@ -9,11 +9,10 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
 use super::{ApplyContext, ApplyError};
+use crate::access::records::denial::Denial;
 use crate::command::filing::Filing;
 use crate::command::requests::{REQUESTS_MAX, RequestRow, RequestSlot};
 use crate::command::{Action, Command, Reply};
-use crate::latest::{Denial, RequestFields};
-use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::number_key;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
 
@@ -36,13 +35,7 @@ pub(crate) fn answered(context: &ApplyContext<'_>) -> Result<Option<Reply>, Appl
         );
         return Err(Refusal::Conflict(why).into());
     }
-    if matches!(row.reply, Reply::Refused(_))
-        && let Some(RequestFields { denial: Some(denial), .. }) =
-            RequestFields::read(context.state, &request.row_key())?
-    {
-        return Err(denial.into());
-    }
-    Ok(Some(row.reply))
+    row.denial.map_or(Ok(Some(row.reply)), |denial| Err(denial.into()))
 }
 
 /// The remembered answer to `command`, which is not the one being applied.
@@ -51,18 +44,18 @@ pub(crate) fn remembered(context: &ApplyContext<'_>, command: &Command) -> Resul
     Ok(row.filter(|row| row.digest == digest(command)).map(|row| row.reply))
 }
 
-/// Remembers the answer to this request. If there are too many, the oldest is forgotten.
+/// Remembers the answer to this request.
 pub(crate) fn remember(context: &mut ApplyContext<'_>, reply: Reply) -> Result<Reply, ApplyError> {
-    let command = context.command;
-    put(context, command, &reply)?;
+    put(context, &row_of(context.command, reply.clone()))?;
     Ok(reply)
 }
 
 /// Remembers that this request is denied, and returns that error.
 pub(crate) fn remember_denial(context: &mut ApplyContext<'_>, denial: Denial) -> Result<Reply, ApplyError> {
-    remember(context, Reply::Refused(denial.into()))?;
-    RequestFields { denial: Some(denial), ..RequestFields::default() }
-        .put(context.state, &context.command.request.row_key());
+    put(
+        context,
+        &RequestRow { denial: Some(denial), ..row_of(context.command, Reply::Refused(denial.into())) },
+    )?;
     Err(denial.into())
 }
 
@@ -74,7 +67,7 @@ pub(crate) fn remember_as(
 ) -> Result<(), StateError> {
     match context.state.row::<RequestRow>(&command.request.row_key())? {
         Some(row) if !is_note(&row.reply) => Ok(()),
-        _ => put(context, command, &reply),
+        _ => put(context, &row_of(command, reply)),
     }
 }
 
@@ -84,12 +77,23 @@ pub(crate) fn is_note(reply: &Reply) -> bool {
     matches!(reply, Reply::Reconciled { .. })
 }
 
-fn put(context: &mut ApplyContext<'_>, command: &Command, reply: &Reply) -> Result<(), StateError> {
-    let request = command.request;
-    let row = RequestRow { request, digest: digest(command), reply: reply.clone() };
+/// The row that remembers `reply` as the answer to `command`.
+pub(crate) fn row_of(command: &Command, reply: Reply) -> RequestRow {
+    RequestRow {
+        request: command.request,
+        digest: digest(command),
+        reply,
+        denial: None,
+        is_for_other_user: false,
+    }
+}
+
+/// Remembers an answer. If there are too many, the oldest is forgotten.
+pub(crate) fn put(context: &mut ApplyContext<'_>, row: &RequestRow) -> Result<(), StateError> {
+    let request = row.request;
     // The answer replaces an earlier one, such as a placeholder (see `is_note`), and reuses its slot.
     if context.state.row::<RequestRow>(&request.row_key())?.is_some() {
-        context.state.put(&row);
+        context.state.put(row);
         return Ok(());
     }
     let slot = context.heads.requests % REQUESTS_MAX;
@@ -97,7 +101,7 @@ fn put(context: &mut ApplyContext<'_>, command: &Command, reply: &Reply) -> Resu
         context.state.delete::<RequestRow>(&old.request.row_key());
     }
     context.state.put(&RequestSlot { slot, request });
-    context.state.put(&row);
+    context.state.put(row);
     context.heads.requests += 1;
     Ok(())
 }
@@ -107,54 +111,14 @@ fn put(context: &mut ApplyContext<'_>, command: &Command, reply: &Reply) -> Resu
 /// the keyring).
 fn digest(command: &Command) -> [u8; 32] {
     let canonical = Canonical::new(REQUEST_LABEL).text(&command.by.to_string());
-    let action = match &command.action {
-        Grown::Released(action) => action,
-        Grown::Added(added) => match *added {
-            crate::latest::AddedAction::MoveNode(ref place) => {
-                let canonical = canonical.number(160).number(place.node).text(&place.peer_address);
-                return canonical.text(&place.api_address).text(&place.zone).sha256();
-            }
-            // Not remembered: the time of the report decides whether it is new.
-            crate::latest::AddedAction::ReportAgent { .. } => return canonical.number(170).sha256(),
-            // Not remembered: keys and changes that are already salvaged are recognised.
-            crate::latest::AddedAction::HandedOverKeys(_)
-            | crate::latest::AddedAction::SalvageChanges { .. } => {
-                return canonical.number(25).sha256();
-            }
-            crate::latest::AddedAction::RequireApproval(is_on) => {
-                return canonical.number(180).number(is_on.into()).sha256();
-            }
-            crate::latest::AddedAction::Escalate(ref reveal) => {
-                let canonical =
-                    canonical.number(181).uuid(reveal.key_id.0).optional_text(reveal.user.as_ref());
-                return canonical.text(&reveal.reason).sha256();
-            }
-            crate::latest::AddedAction::LiftBlock(ref name) => {
-                return canonical.number(182).text(name).sha256();
-            }
-            // Not remembered: repeating it changes nothing.
-            crate::latest::AddedAction::AskMany(_) => return canonical.number(183).sha256(),
-            crate::latest::AddedAction::JoinSources { .. } => return canonical.number(185).sha256(),
-            crate::latest::AddedAction::ImportAccounts(_) => return canonical.number(186).sha256(),
-            crate::latest::AddedAction::StoreRevokingList(..) => return canonical.number(55).sha256(),
-            crate::latest::AddedAction::RevealMany(ref page) => {
-                let canonical = canonical.number(184).uuid(page.request.0);
-                return canonical.list(&page.keys, |hasher, key| hasher.uuid(key.0)).sha256();
-            }
-            #[cfg(test)]
-            crate::latest::AddedAction::Example(ref machine) => {
-                return canonical.number(100).text(machine.as_str()).sha256();
-            }
-        },
-    };
-    let canonical = match action {
+    let canonical = match &command.action {
         Action::Initialize(initialize) => canonical.number(1).uuid(initialize.cluster.0),
         Action::Escrow(escrow)
         | Action::EscrowPending(escrow)
         | Action::Filing(Filing::Escrow(escrow, _), _) => {
             let given = escrow.key_id_given.then_some(escrow.key_id);
             let is_pending = matches!(
-                action,
+                command.action,
                 Action::EscrowPending(_) | Action::Filing(Filing::Escrow(_, KeyState::Pending), _)
             );
             canonical
@@ -215,8 +179,10 @@ fn digest(command: &Command) -> [u8; 32] {
         Action::EscrowMany(_) => canonical.number(23),
         // Not remembered: repeating it changes nothing.
         Action::ImportMachines(_) => canonical.number(24),
-        // Not remembered: a stored key is recognised.
-        Action::Salvage(_) => canonical.number(25),
+        // Not remembered: keys and changes that are already salvaged are recognised.
+        Action::Salvage(_) | Action::HandedOverKeys(_) | Action::SalvageChanges { .. } => {
+            canonical.number(25)
+        }
         // As `EscrowMany`.
         Action::ImportKeys(_) => canonical.number(26),
         // Not remembered: repeating it changes nothing.
@@ -227,7 +193,7 @@ fn digest(command: &Command) -> [u8; 32] {
         Action::Notify(action) => {
             canonical.number(81).text(&serde_json::to_string(action).expect("texts and numbers, and no I/O"))
         }
-        Action::StoreList(..) => canonical.number(55),
+        Action::StoreList(..) | Action::StoreRevokingList(..) => canonical.number(55),
         Action::Enrolment(_) => canonical.number(29),
         Action::Invitation(_) => canonical.number(50),
         // Nodes generate these request ids, so no caller can use one twice.
@@ -241,6 +207,28 @@ fn digest(command: &Command) -> [u8; 32] {
         Action::Filing(..) => canonical.number(41),
         Action::ChangeRecipients(change, _) => {
             canonical.number(42).text(&serde_json::to_string(change).expect("texts, and no I/O"))
+        }
+        Action::MoveNode(place) => canonical
+            .number(160)
+            .number(place.node)
+            .text(&place.peer_address)
+            .text(&place.api_address)
+            .text(&place.zone),
+        // Not remembered: the time of the report decides whether it is new.
+        Action::ReportAgent { .. } => canonical.number(170),
+        Action::RequireApproval(is_on) => canonical.number(180).number((*is_on).into()),
+        Action::Escalate(reveal) => canonical
+            .number(181)
+            .uuid(reveal.key_id.0)
+            .optional_text(reveal.user.as_ref())
+            .text(&reveal.reason),
+        Action::LiftBlock(name) => canonical.number(182).text(name),
+        // Not remembered: repeating these changes nothing.
+        Action::AskMany(_) => canonical.number(183),
+        Action::JoinSources { .. } => canonical.number(185),
+        Action::ImportAccounts(_) => canonical.number(186),
+        Action::RevealMany(page) => {
+            canonical.number(184).uuid(page.request.0).list(&page.keys, |hasher, key| hasher.uuid(key.0))
         }
         Action::Access(action) => {
             canonical.number(36).text(&serde_json::to_string(action).expect("names and ids, and no I/O"))

@@ -21,7 +21,6 @@ use crate::machines::reported::MachineReport;
 use crate::machines::reported::history::CHANGES_MAX;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::reports::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, Query};
-use crate::state::growth::Grown;
 use crate::state::{Row as _, Table};
 use crate::testing::{TestReplica, apply, command, escrow, machine, report, reveal};
 
@@ -320,11 +319,7 @@ fn a_reveal_for_which_too_many_wait_already_is_on_record_as_denied() {
     );
     let newest = lookup::heads(&replica.state).unwrap().audit.sequence;
     let record = AuditRecord::after(&replica.state, newest - 1, 1).unwrap().remove(0);
-    assert!(
-        matches!(record.event, Grown::Released(AuditEvent::Reveal { denied: Some(_), .. })),
-        "{:?}",
-        record.event
-    );
+    assert!(matches!(record.event, AuditEvent::Reveal { denied: Some(_), .. }), "{:?}", record.event);
 }
 
 #[test]

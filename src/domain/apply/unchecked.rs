@@ -5,9 +5,10 @@ use strongroom_values::ids::{Identity, LogPosition, RequestId, Role, Timestamp};
 use super::access::{AccessEdit, reveal};
 use super::{ApplyContext, salvage};
 use crate::access::computer::Computer;
+use crate::access::credentials::source::Source;
+use crate::audit::AuditEvent;
 use crate::cluster::ClusterRecord;
 use crate::command::{Action, Command, Reveal, SalvagedKey};
-use crate::latest::{Event, Source};
 use crate::machines::MachineRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, State, StateError};
@@ -38,7 +39,7 @@ pub fn audit(
     state: &mut dyn State,
     position: LogPosition,
     command: &Command,
-    event: Event,
+    event: AuditEvent,
 ) -> Result<(), StateError> {
     let mut context = ApplyContext::new(state, position, command)?;
     context.audit(event);
@@ -84,6 +85,6 @@ pub fn edit_computer(
 pub fn of_node(rows: &dyn Rows, source: Source, at: Timestamp) -> Result<Command, StateError> {
     let cluster = rows.required::<ClusterRecord>(ONLY_ROW)?.name;
     let by = Identity { cluster, role: Role::Node, name: source.node.to_string() };
-    let (request, action) = (RequestId(uuid::Uuid::nil()), Action::Salvage(Vec::new()).into());
+    let (request, action) = (RequestId(uuid::Uuid::nil()), Action::Salvage(Vec::new()));
     Ok(Command { request, at, by, source, action })
 }

@@ -3,11 +3,10 @@
 use strongroom_values::ids::{Identity, RequestId};
 
 use super::AuditEvent;
-use super::latest::Event;
 use super::query::{Filter, PAGE_RECORDS_MAX, Window};
 use crate::audit::AuditRecord;
-use crate::compliance::latest::CompliancePolicy;
-use crate::policy::latest::Policy;
+use crate::compliance::CompliancePolicy;
+use crate::policy::document::Policy;
 use crate::state::rows::number_key;
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -23,13 +22,10 @@ const APPROVAL_DISTANCE_MAX: u64 = 16 * PAGE_RECORDS_MAX;
 /// [`StateError`] if the storage fails.
 pub fn approver_of(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<String>, StateError> {
     let to = record.sequence.saturating_sub(1);
-    let Some(event) = record.event.released() else { return Ok(None) };
-    let approval = match event {
+    let approval = match &record.event {
         AuditEvent::Reveal { key_id, denied: None, .. } => {
             return Ok(match rows.row::<AuditRecord>(&number_key(to))?.map(|before| before.event) {
-                Some(Event::Released(AuditEvent::ApprovalUsed { key_id: used, granted_by, .. }))
-                    if used == *key_id =>
-                {
+                Some(AuditEvent::ApprovalUsed { key_id: used, granted_by, .. }) if used == *key_id => {
                     Some(granted_by.to_string())
                 }
                 _ => None,
@@ -50,7 +46,7 @@ pub fn approver_of(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<Strin
 }
 
 fn granted_by(record: &AuditRecord, id: RequestId) -> Option<&Identity> {
-    match record.event.released()? {
+    match &record.event {
         AuditEvent::ApprovalUsed { approval, granted_by, .. } if *approval == id => Some(granted_by),
         AuditEvent::ApprovalDecided { approval, granted: true, .. } if *approval == id => Some(&record.by),
         AuditEvent::ApprovalDecisionReconciled { decision, .. } if decision.approval == id => {
@@ -91,7 +87,7 @@ impl PolicyVersion {
         if self.number == 0 {
             return Some(self.written_out("{}"));
         }
-        let mut versions = records.iter().filter_map(|record| Self::set_by(record.event.released()?));
+        let mut versions = records.iter().filter_map(|record| Self::set_by(&record.event));
         versions.find(|(version, _)| *version == self).map(|(_, policy)| self.written_out(policy))
     }
 

@@ -8,17 +8,18 @@ use strongroom_values::ids::{
 use strongroom_values::key_state::KeyState;
 
 use super::journal::{DegradedAsk, DegradedDecision, DegradedReveal};
+use crate::access::approvals::request::Listed;
 use crate::access::credentials::enrolment::EnrolmentScope;
 use crate::access::credentials::invitations::Invitee;
 use crate::access::credentials::source::SignInWay;
 use crate::access::records::life::RetiredBy;
 use crate::compliance::ExemptionRuling;
+use crate::compliance::agent_record::RecoveryCause;
 use crate::state::features::FeatureLevel;
 
 /// What an audit record is about.
 ///
-/// This list is closed, and no event gets further fields, or values that its release could not parse. Later releases add
-/// to `latest::AddedEvent`.
+/// A record is hashed with the names of its event and its fields, so those never change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuditEvent {
     /// The cluster was initialised.
@@ -605,5 +606,106 @@ pub enum AuditEvent {
         receiver: String,
         /// The last record that it was done with.
         position: u64,
+    },
+    /// A member has new addresses or a new zone.
+    NodeMoved {
+        /// The member.
+        node: NodeId,
+        /// Host and port of its peer service.
+        peer_address: String,
+        /// Host and port of its API.
+        api_address: String,
+        /// Its zone.
+        zone: String,
+    },
+    /// A change that the cluster had lost has come back. The records of its effects are just before this one.
+    ChangeSalvaged {
+        /// Its kind, such as `access-revoked`.
+        kind: String,
+        /// Whom or what it is about.
+        about: String,
+        /// Its machine, if it has one.
+        machine: Option<MachineId>,
+        /// When it was first made, as its source says.
+        made_at: Timestamp,
+        /// Who made it, as its source says.
+        made_by: Option<Identity>,
+        /// What a person must still do.
+        to_do: Option<String>,
+    },
+    /// A machine was recovered soon after its agent had changed it, or twice in a week.
+    UnusualRecovery {
+        /// The machine.
+        machine: MachineId,
+        /// Which of the two.
+        cause: RecoveryCause,
+        /// When the first key of this recovery was shown.
+        recovered_at: Timestamp,
+        /// The group whose compliance settings the machine has.
+        group: Option<String>,
+    },
+    /// An agent has changed how a drive is protected or unlocked, as by a new passphrase or PIN.
+    DriveChanged {
+        /// Its machine.
+        machine: MachineId,
+        /// When it did that.
+        changed_at: Timestamp,
+    },
+    /// Two-person control was switched.
+    ControlSwitched {
+        /// Its new state.
+        is_on: bool,
+    },
+    /// A command waits for a second person.
+    RequestMade {
+        /// Its request. The last eight digits change when its list grows.
+        request: RequestId,
+        /// Its kind, such as `set-policy`.
+        kind: String,
+        /// What would happen.
+        what: String,
+        /// The first person.
+        asked_by: Identity,
+    },
+    /// A second person has granted or rejected a request.
+    RequestDecided {
+        /// The request.
+        request: RequestId,
+        /// Its kind.
+        kind: String,
+        /// What would happen.
+        what: String,
+        /// How many machines it lists.
+        machines: u64,
+        /// The first person.
+        asked_by: Identity,
+        /// The decision.
+        granted: bool,
+    },
+    /// An importer has changed the users of machines.
+    UsersImported {
+        /// The import, unless it was a single key or a report.
+        import: Option<RequestId>,
+        /// The changes.
+        machines: Vec<Listed>,
+    },
+    /// A person who was denied too often may ask again.
+    BlockLifted {
+        /// That person.
+        name: String,
+    },
+    /// An import has called the account of a person disabled or expired, or enabled again.
+    AccountSwitched {
+        /// Its first name in that import.
+        name: UserName,
+        /// Its new state.
+        is_enabled: bool,
+    },
+    /// The cluster goes on with the data that one node has converted from release 0.4.0 or earlier.
+    ClusterUpgraded {
+        /// The feature level of the old data.
+        from_level: u32,
+        /// How many entries of the old log that node has executed by the new rules.
+        executed_again: u64,
     },
 }

@@ -159,13 +159,13 @@ impl PeriodRecords {
         record: &AuditRecord,
         policy_before: Option<&str>,
     ) -> Result<(), StateError> {
-        let (kind, event) = (record.event.kind(), record.event.released());
+        let (kind, event) = (record.event.kind(), &record.event);
         self.range = Some((self.range.map_or(record.sequence, |(first, _)| first), record.sequence));
         *self.counts.entry(kind.to_string()).or_default() += 1;
-        self.approvals_used_again += u64::from(matches!(event, Some(AuditEvent::ApprovalUsedAgain { .. })));
+        self.approvals_used_again += u64::from(matches!(event, AuditEvent::ApprovalUsedAgain { .. }));
         let approver = approver_of(rows, record)?;
         let list = match kind {
-            EventKind::KeysShown if !matches!(event, Some(AuditEvent::RevealRepeated { .. })) => {
+            EventKind::KeysShown if !matches!(event, AuditEvent::RevealRepeated { .. }) => {
                 self.reveals_approved += u64::from(approver.is_some());
                 self.reveals_without_quorum += u64::from(record.event.facts().source == AnsweredBy::Degraded);
                 &mut self.reveals

@@ -13,7 +13,6 @@ use strongroom_trail::ChainHead;
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 
-use super::latest::Event;
 use super::query::{Window, last_before};
 use super::{AuditEvent, lookup};
 use crate::audit::AuditRecord;
@@ -82,8 +81,8 @@ pub fn last_due(rows: &dyn Rows, now: Timestamp) -> Result<Option<(AuditRecord, 
     }
 }
 
-fn last_expired(event: &Event) -> Option<ChainHead> {
-    let AuditEvent::AuditExpired { last_seq, last_hash, .. } = event.released()? else { return None };
+fn last_expired(event: &AuditEvent) -> Option<ChainHead> {
+    let AuditEvent::AuditExpired { last_seq, last_hash, .. } = event else { return None };
     let hash = HEXLOWER.decode(last_hash.as_bytes()).ok()?.try_into().ok()?;
     Some(ChainHead { sequence: *last_seq, hash })
 }

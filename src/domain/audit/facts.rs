@@ -5,7 +5,7 @@ use strongroom_values::named;
 
 use super::AuditEvent;
 use crate::access::credentials::enrolment::EnrolmentScope;
-use crate::access::credentials::source::Source;
+use crate::access::credentials::source::RecordedSource;
 use crate::compliance::ExemptionRuling;
 
 /// The outcome of a request.
@@ -46,7 +46,7 @@ pub struct Facts<'a> {
     /// The caller, if somebody else put it on record.
     pub actor: Option<&'a Identity>,
     /// The node and the network address of the caller, if it was recorded elsewhere.
-    pub came_in: Option<&'a Source>,
+    pub came_in: Option<&'a RecordedSource>,
     /// When it was decided, by the clock of the deciding node, if it was recorded later.
     pub decided_at: Option<Timestamp>,
     /// The machine, if any.
@@ -57,6 +57,13 @@ pub struct Facts<'a> {
     pub other_keys: &'a [KeyId],
     /// The user of the machine, if any.
     pub user: Option<&'a UserName>,
+}
+
+impl AuditEvent {
+    /// What it says about machines, keys, users and its outcome.
+    pub fn facts(&self) -> Facts<'_> {
+        Facts::of(self)
+    }
 }
 
 impl<'a> Facts<'a> {
@@ -72,8 +79,7 @@ impl<'a> Facts<'a> {
         user: None,
     };
 
-    /// The facts of an event.
-    pub fn of(event: &'a AuditEvent) -> Self {
+    fn of(event: &'a AuditEvent) -> Self {
         // No catch-all arm: a new event must say here what it is about.
         match event {
             AuditEvent::EscrowConflict { key_id, machine } => {
@@ -148,6 +154,8 @@ impl<'a> Facts<'a> {
             | AuditEvent::MachineRenamed { machine, .. }
             | AuditEvent::MachineRetired { machine, .. }
             | AuditEvent::PurgeRequested { machine }
+            | AuditEvent::UnusualRecovery { machine, .. }
+            | AuditEvent::DriveChanged { machine, .. }
             | AuditEvent::UsersRestored { machine, .. }
             | AuditEvent::MachinesJoined { machine, .. } => Self::about(Some(machine), None, None),
             AuditEvent::ExemptionDecided { machine, decision, .. } => {
@@ -163,9 +171,16 @@ impl<'a> Facts<'a> {
             AuditEvent::PersonBound { name, denied, .. } => {
                 Self::about(None, None, Some(name)).denied_if(denied.is_some())
             }
-            AuditEvent::PersonForgotten { name, .. } | AuditEvent::PersonReleased { name, .. } => {
-                Self::about(None, None, Some(name))
-            }
+            AuditEvent::AccountSwitched { name, .. }
+            | AuditEvent::PersonForgotten { name, .. }
+            | AuditEvent::PersonReleased { name, .. } => Self::about(None, None, Some(name)),
+            AuditEvent::UsersImported { machines, .. } => Self::about(
+                machines.first().filter(|_| machines.len() == 1).map(|only| &only.machine),
+                None,
+                None,
+            ),
+            AuditEvent::ChangeSalvaged { machine, .. } => Self::about(machine.as_ref(), None, None),
+            AuditEvent::RequestDecided { granted, .. } => Self::NONE.denied_if(!granted),
             AuditEvent::DenialsUnrecorded { .. } => Self::NONE.denied_if(true),
             AuditEvent::AuditExpired { .. }
             | AuditEvent::BackupDrilled { .. }
@@ -194,17 +209,18 @@ impl<'a> Facts<'a> {
             | AuditEvent::RevocationListStored { .. }
             | AuditEvent::ReceiverForgotten { .. }
             | AuditEvent::SignedIn { .. }
+            | AuditEvent::NodeMoved { .. }
+            | AuditEvent::ClusterUpgraded { .. }
+            | AuditEvent::ControlSwitched { .. }
+            | AuditEvent::RequestMade { .. }
+            | AuditEvent::BlockLifted { .. }
             | AuditEvent::RecipientAdded { .. }
             | AuditEvent::RecipientRemoved { .. }
             | AuditEvent::RecipientRequested { .. } => Self::NONE,
         }
     }
 
-    pub(crate) fn about(
-        machine: Option<&'a MachineId>,
-        key_id: Option<KeyId>,
-        user: Option<&'a UserName>,
-    ) -> Self {
+    fn about(machine: Option<&'a MachineId>, key_id: Option<KeyId>, user: Option<&'a UserName>) -> Self {
         Self { machine, key_id, user, ..Self::NONE }
     }
 
@@ -213,7 +229,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Adds the caller of a decision without a quorum. Its record is by the node that proposed it.
-    fn degraded(self, by: &'a Identity, source: &'a Source, at: Timestamp) -> Self {
+    fn degraded(self, by: &'a Identity, source: &'a RecordedSource, at: Timestamp) -> Self {
         let (actor, came_in, decided_at) = (Some(by), Some(source), Some(at));
         Self { source: AnsweredBy::Degraded, actor, came_in, decided_at, ..self }
     }

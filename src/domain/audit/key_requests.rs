@@ -141,7 +141,6 @@ struct RequestList {
 impl RequestList {
     fn read_record(&mut self, record: AuditRecord) {
         let AuditRecord { at, by, event, .. } = record;
-        let Some(event) = event.into_released() else { return };
         let used = self.used.take();
         match event {
             AuditEvent::Reveal { key_id, machine, user, reason, denied } => {
@@ -160,6 +159,7 @@ impl RequestList {
                     expires_at,
                     granted_by: None,
                     asked_again: 0,
+                    overruled: None,
                 };
                 self.ask(asked, RequestState::Expired, false);
             }

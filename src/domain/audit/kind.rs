@@ -45,14 +45,14 @@ named!(EventKind, "event":
     Cluster = "cluster",
 );
 
-impl EventKind {
-    /// The kind of `event`. There is no catch-all arm, so a new event must get one.
-    pub fn of(event: &AuditEvent) -> Self {
+impl AuditEvent {
+    /// Its kind. There is no catch-all arm, so a new event must get one.
+    pub fn kind(&self) -> EventKind {
         use AuditEvent::*;
-        match event {
-            Reveal { denied: None, .. } | RevealRepeated { .. } => Self::KeysShown,
-            RevealReconciled { reveal, .. } if reveal.was_shown() => Self::KeysShown,
-            Reveal { .. } | RevealReconciled { .. } | DenialsUnrecorded { .. } => Self::KeysDenied,
+        match self {
+            Reveal { denied: None, .. } | RevealRepeated { .. } => EventKind::KeysShown,
+            RevealReconciled { reveal, .. } if reveal.was_shown() => EventKind::KeysShown,
+            Reveal { .. } | RevealReconciled { .. } | DenialsUnrecorded { .. } => EventKind::KeysDenied,
             ApprovalAsked { .. }
             | ApprovalAskedAgain { .. }
             | ApprovalAskReconciled { .. }
@@ -60,9 +60,12 @@ impl EventKind {
             | ApprovalDecisionReconciled { .. }
             | ApprovalRefused { .. }
             | ApprovalUsed { .. }
-            | ApprovalUsedAgain { .. } => Self::Approvals,
-            ExemptionDecided { .. } | ExemptionRequested { .. } => Self::Exemptions,
-            CompliancePolicySet { .. } | PolicySet { .. } => Self::Policy,
+            | ApprovalUsedAgain { .. }
+            | RequestMade { .. }
+            | RequestDecided { .. } => EventKind::Approvals,
+            ExemptionDecided { .. } | ExemptionRequested { .. } => EventKind::Exemptions,
+            CompliancePolicySet { .. } | PolicySet { .. } => EventKind::Policy,
+            // Readers expect a policy in every record of the kind `Policy`, and the switch of control has none.
             AccessRevoked { .. }
             | DeviceSettled { .. }
             | InvitationApproved { .. }
@@ -78,13 +81,17 @@ impl EventKind {
             | RecipientRequested { .. }
             | UserAdded { .. }
             | UserRemoved { .. }
-            | UsersRestored { .. } => Self::Access,
-            PersonBound { .. } | SignedIn { .. } => Self::SignIns,
+            | UsersRestored { .. }
+            | ChangeSalvaged { .. }
+            | BlockLifted { .. }
+            | ControlSwitched { .. } => EventKind::Access,
+            PersonBound { .. } | SignedIn { .. } => EventKind::SignIns,
             ComputerEnrolled { .. }
             | DeviceEnrolled { .. }
             | DeviceRevoked { .. }
             | EnrolmentKeyCreated { .. }
-            | EnrolmentKeyRevoked { .. } => Self::Enrolment,
+            | EnrolmentKeyRevoked { .. } => EventKind::Enrolment,
+            // As changes of access, the records of one import would fill that list of the evidence.
             EscrowConflict { .. }
             | ImportBegun { .. }
             | ImportUndone { .. }
@@ -99,9 +106,13 @@ impl EventKind {
             | MachineRetired { .. }
             | MachinesJoined { .. }
             | PurgeRequested { .. }
-            | RotationRequested { .. } => Self::Machines,
+            | RotationRequested { .. }
+            | UsersImported { .. }
+            | AccountSwitched { .. }
+            | UnusualRecovery { .. }
+            | DriveChanged { .. } => EventKind::Machines,
             BackupDrilled { .. } | BackupExported | ClusterRecovered { .. } | ClusterRestored { .. } => {
-                Self::Backups
+                EventKind::Backups
             }
             AuditExpired { .. }
             | AuthorityAdopted
@@ -112,7 +123,9 @@ impl EventKind {
             | NodeAdmitted { .. }
             | NodeRemoved { .. }
             | ReceiverForgotten { .. }
-            | RevocationListStored { .. } => Self::Cluster,
+            | RevocationListStored { .. }
+            | NodeMoved { .. }
+            | ClusterUpgraded { .. } => EventKind::Cluster,
         }
     }
 }

@@ -1,19 +1,18 @@
 //! An audit record as a [line of an export](strongroom_trail::record), and back.
 
 use data_encoding::HEXLOWER;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 use strongroom_trail::line::{Link, RECORD_TYPE};
 use strongroom_trail::record::{self, Fields, RecordLine, Recorded, parse_hash};
 use strongroom_values::ids::{Invalid, LogPosition, RequestId};
 use strongroom_values::json;
 
-use super::latest::{AddedEvent, Event};
 use crate::access::approvals::request::Listed;
-use crate::access::credentials::source::{Source, Subject};
-use crate::audit::AuditRecord;
+use crate::access::credentials::source::{RecordedSource, Subject};
+use crate::audit::{AuditEvent, AuditRecord};
 
-/// The name of [`AddedEvent::UsersImported`] in a line.
+/// The name of [`AuditEvent::UsersImported`] in a line.
 const USERS_IMPORTED: &str = "users-imported";
 
 /// The fields of an event, in alphabetical order.
@@ -56,7 +55,7 @@ fn fields_of(record: &AuditRecord) -> RecordLine<Details<'_>> {
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
     let facts = event.facts();
     let (event, details) = match event {
-        Event::Added(AddedEvent::UsersImported { import, machines }) => {
+        AuditEvent::UsersImported { import, machines } => {
             (USERS_IMPORTED.to_owned(), Details::UsersImported { import, machines })
         }
         event => {
@@ -104,10 +103,12 @@ pub fn read(line: &str) -> Result<(AuditRecord, [u8; 32]), Invalid> {
         let name: String = fields.event.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
         not_one(format!("This release cannot read the event {name}. Try the newest release."))
     })?;
-    let came_in = Source { node: fields.node, address: fields.address };
+    let came_in = RecordedSource { node: fields.node, address: fields.address };
     let (by, source) = match fields.recorded {
-        Some(Recorded { by, node, address }) => (by, Source { node, address }),
-        None => (fields.actor, fields.subject.map(Subject).iter().fold(came_in, Source::with_subject)),
+        Some(Recorded { by, node, address }) => (by, RecordedSource { node, address }),
+        None => {
+            (fields.actor, fields.subject.map(Subject).iter().fold(came_in, RecordedSource::with_subject))
+        }
     };
     let record = AuditRecord {
         sequence: fields.seq,
@@ -126,12 +127,8 @@ fn not_one(expected: String) -> Invalid {
 }
 
 /// The name of an event, and its fields.
-fn event_parts(event: &Event) -> (String, Fields) {
-    let variant = match event {
-        Event::Released(event) => serde_json::to_value(event),
-        Event::Added(event) => serde_json::to_value(event),
-    };
-    match variant.expect("text and numbers, and no I/O") {
+fn event_parts(event: &AuditEvent) -> (String, Fields) {
+    match serde_json::to_value(event).expect("text and numbers, and no I/O") {
         Value::Object(variant) => {
             let (name, fields) = variant.into_iter().next().expect("an enum is written as its variant");
             let Value::Object(fields) = fields else { unreachable!("every field of an event has a name") };
@@ -141,14 +138,13 @@ fn event_parts(event: &Event) -> (String, Fields) {
     }
 }
 
-fn event_of(name: &str, details: Fields) -> Option<Event> {
+fn event_of(name: &str, details: Fields) -> Option<AuditEvent> {
     let variant = camel(name);
     let event = match details.is_empty() {
         true => Value::String(variant),
         false => serde_json::json!({ variant: details }),
     };
-    let released = Deserialize::deserialize(&event).map(Event::Released);
-    released.or_else(|_| serde_json::from_value(event).map(Event::Added)).ok()
+    serde_json::from_value(event).ok()
 }
 
 /// `NodeAdmitted` as `node-admitted`.
@@ -203,7 +199,7 @@ mod tests {
         let machines =
             [users, UserChange::default()].map(|users| Listed { machine: "PC-1".parse().unwrap(), users });
         for import in [None, Some(RequestId::of_import("trace"))] {
-            let event = Event::Added(AddedEvent::UsersImported { import, machines: machines.to_vec() });
+            let event = AuditEvent::UsersImported { import, machines: machines.to_vec() };
             let (name, fields) = event_parts(&event);
             assert_eq!(
                 (name.as_str(), serde_json::to_string(&fields).unwrap()),
@@ -237,9 +233,7 @@ mod tests {
     #[test]
     fn the_line_of_a_decision_without_a_quorum_has_the_caller_and_the_node_that_recorded_it() {
         let records = chain(&every_event());
-        let alone = records
-            .iter()
-            .find(|record| matches!(record.event.released(), Some(AuditEvent::RevealReconciled { .. })));
+        let alone = records.iter().find(|record| matches!(record.event, AuditEvent::RevealReconciled { .. }));
         let line = alone.unwrap().line();
         let said: Value = serde_json::from_str(&line).unwrap();
         assert_eq!(said["actor"], "spiffe://acme/officer/olga");

@@ -3,7 +3,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | [`event`] | the records |
+//! | `record`, [`event`] | the records, and what they are about |
 //! | [`facts`] | what each event says of machines, keys, users and outcome, for filters and exports |
 //! | [`kind`] | the kinds of events that auditors ask for |
 //! | [`context`] | the approver of a reveal, and the policy before a change |
@@ -24,11 +24,11 @@ pub mod facts;
 pub mod journal;
 pub mod key_requests;
 pub mod kind;
-pub mod latest;
 pub mod line;
 pub mod lookup;
 pub mod notify;
 pub mod query;
+mod record;
 pub(crate) mod whereabouts;
 
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ use strongroom_trail::{BrokenChain, ChainHead, StoredTrail};
 use strongroom_values::ids::Timestamp;
 
 pub use self::event::AuditEvent;
-pub use self::latest::AuditRecord;
+pub use self::record::{AuditRecord, AuditedDenial};
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
 

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Invalid, Timestamp};
 
 use super::AuditEvent;
-use super::latest::AddedEvent;
 use super::line::camel;
 use crate::state::rows::row;
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -91,14 +90,9 @@ pub fn check_receiver_name(name: &str) -> Result<(), Invalid> {
 /// Whether `name` is the `event` of some record in an export.
 pub fn is_event(name: &str) -> bool {
     // An event with details fails too, but for the lack of them.
-    let errors = [
-        serde_json::from_value::<AuditEvent>(camel(name).into()).err(),
-        serde_json::from_value::<AddedEvent>(camel(name).into()).err(),
-    ];
+    let error = serde_json::from_value::<AuditEvent>(camel(name).into()).err();
     name.split('-').all(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase()))
-        && errors
-            .into_iter()
-            .any(|error| error.is_none_or(|error| !error.to_string().starts_with("unknown variant")))
+        && error.is_none_or(|error| !error.to_string().starts_with("unknown variant"))
 }
 
 row!(ReceiverRecord, Receiver, |receiver| receiver.name.as_bytes().to_vec());

@@ -3,35 +3,53 @@
 //! Records never change, so pages that are read at different times fit together. No view of the store is held
 //! between them. The oldest records can expire meanwhile: see [`Window::is_overtaken`].
 
+use std::fmt;
+use std::sync::LazyLock;
+
 use memchr::memmem;
+use serde::de::{EnumAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use strongroom_values::ids::{Identity, MachineId, Timestamp, UserName};
 use strongroom_values::typed::lower;
 
 use super::facts::{AnsweredBy, AuditOutcome};
 use super::kind::EventKind;
-use super::latest::{AddedEvent, Event};
 use super::whereabouts::machines_of_key;
 use super::{AuditEvent, lookup};
 use crate::audit::AuditRecord;
 use crate::keys::prefix::KeyIdPrefix;
-use crate::state::growth::Undecoded;
 use crate::state::rows::number_key;
-use crate::state::{Row, Rows, RowsExt as _, StateError, Table};
+use crate::state::{Rows, RowsExt as _, StateError, decode_row, record};
 
 /// Most records read for one page.
 pub const PAGE_RECORDS_MAX: u64 = 256;
 
-/// An audit record whose event may still be encoded.
-type StoredRecord = AuditRecord<Undecoded<AuditEvent, AddedEvent>>;
+/// The number of an event's variant. It is read without the event's fields.
+#[derive(PartialEq)]
+struct EventNumber(u64);
 
-impl Row for StoredRecord {
-    const TABLE: Table = Table::Audit;
-    const IS_CACHED: bool = false;
-
-    fn key(&self) -> Vec<u8> {
-        number_key(self.sequence)
+impl<'de> Deserialize<'de> for EventNumber {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_enum("", &[], Self(0))
     }
 }
+
+impl<'de> Visitor<'de> for EventNumber {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an event")
+    }
+
+    fn visit_enum<E: EnumAccess<'de>>(self, event: E) -> Result<Self, E::Error> {
+        event.variant().map(|(number, _)| Self(number))
+    }
+}
+
+/// The record of an import, without its list.
+const EMPTY_IMPORT: AuditEvent = AuditEvent::UsersImported { import: None, machines: Vec::new() };
+static IMPORT_NUMBER: LazyLock<EventNumber> =
+    LazyLock::new(|| record::decode_start(&record::encode(&EMPTY_IMPORT)).expect("it is an event"));
 
 /// Selects the records that match everything that is given.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -73,15 +91,17 @@ impl Filter {
     ///
     /// The record of an import lists hundreds of computers and users, and such records are most of a trail's bytes. So one is
     /// decoded only if it passes the other conditions, and its bytes contain the names that are asked for.
-    fn pick(&self, rows: &dyn Rows, stored: StoredRecord) -> Result<Option<AuditRecord>, StateError> {
-        let (head, event) = stored.split();
-        if let Some(list) = event.fields_of("UsersImported") {
-            let without_list = Event::Added(AddedEvent::UsersImported { import: None, machines: Vec::new() });
-            if !(self.admits(&head.clone().with_event(without_list)) && self.may_be_named_in(list)) {
+    fn pick(&self, rows: &dyn Rows, stored: &[u8]) -> Result<Option<AuditRecord>, StateError> {
+        if let Ok(AuditRecord { sequence, previous, at, by, source, position, event }) =
+            record::decode_start::<AuditRecord<EventNumber>>(stored)
+            && event == *IMPORT_NUMBER
+        {
+            let head = AuditRecord { sequence, previous, at, by, source, position, event: EMPTY_IMPORT };
+            if !(self.admits(&head) && self.may_be_named_in(stored)) {
                 return Ok(None);
             }
         }
-        let record = head.with_event(event.decode()?);
+        let record = decode_row(stored)?;
         Ok(self.finds(rows, &record)?.then_some(record))
     }
 
@@ -144,14 +164,14 @@ impl Filter {
     }
 
     /// Whether `event` names the machine and the user that are asked for.
-    fn is_named_in(&self, event: &Event) -> bool {
+    fn is_named_in(&self, event: &AuditEvent) -> bool {
         let facts = event.facts();
         match event {
-            Event::Added(AddedEvent::UsersImported { machines, .. }) => machines.iter().any(|own| {
+            AuditEvent::UsersImported { machines, .. } => machines.iter().any(|own| {
                 self.has_machine([&own.machine])
                     && self.has_user(own.users.added.iter().chain(&own.users.ended))
             }),
-            Event::Released(AuditEvent::KeyMoved { machine, from_machine, .. }) => {
+            AuditEvent::KeyMoved { machine, from_machine, .. } => {
                 self.has_machine([machine, from_machine]) && self.has_user(facts.user)
             }
             _ => self.has_machine(facts.machine) && self.has_user(facts.user),
@@ -241,10 +261,8 @@ impl Window {
         // By number, not by count: a missing record makes a page shorter and does not shift the next one.
         let wanted = usize::try_from(last - from).unwrap_or(usize::MAX);
         let mut page = Vec::new();
-        for stored in rows.rows::<StoredRecord>(&[], Some(&number_key(from)), wanted)? {
-            if stored.sequence <= last {
-                page.extend(filter.pick(rows, stored)?);
-            }
+        for stored in rows.encoded_rows::<AuditRecord>(&number_key(from), wanted)? {
+            page.extend(filter.pick(rows, &stored)?.filter(|record| record.sequence <= last));
         }
         if newest_first {
             page.reverse();
@@ -377,15 +395,14 @@ mod tests {
             (kind(EventKind::KeysShown), [false, false]),
         ] {
             let is_found = |list: [(&str, &str); 2]| {
-                let event = AddedEvent::UsersImported { import: None, machines: list.map(listed).into() };
-                let released = record_of(&mut ChainHead::default(), AuditEvent::ClusterInitialized);
-                let record = released.with_event(Event::Added(event));
-                let config = bincode::config::standard();
-                let bytes = bincode::serde::encode_to_vec(&record, config).unwrap();
-                let (stored, _): (StoredRecord, _) =
-                    bincode::serde::decode_from_slice(&bytes, config).unwrap();
-                assert!(stored.event.fields_of("UsersImported").is_some());
-                let picked = filter.pick(&Memory::new(), stored).unwrap();
+                let event = AuditEvent::UsersImported { import: None, machines: list.map(listed).into() };
+                let record = record_of(&mut ChainHead::default(), event);
+                let stored = record::encode(&record);
+                assert!(
+                    record::decode_start::<AuditRecord<EventNumber>>(&stored).unwrap().event
+                        == *IMPORT_NUMBER
+                );
+                let picked = filter.pick(&Memory::new(), &stored).unwrap();
                 assert_eq!(picked, filter.selects(&record).then_some(record), "{filter:?}");
                 picked.is_some()
             };
@@ -469,10 +486,7 @@ mod tests {
         let found = |filter: &Filter| -> Vec<AuditEvent> {
             let record = |event| record_of(&mut ChainHead::default(), event);
             let records = every_event().into_iter().map(record);
-            records
-                .filter(|record| filter.selects(record))
-                .map(|record| record.event.released().unwrap().clone())
-                .collect()
+            records.filter(|record| filter.selects(record)).map(|record| record.event.clone()).collect()
         };
         let machine = found(&Filter { machines: vec!["pc-0001".into()], ..Filter::default() });
         let user = found(&Filter { user: Some(r"corp\user1".parse().unwrap()), ..Filter::default() });

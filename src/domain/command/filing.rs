@@ -99,6 +99,7 @@ impl Action {
             Self::Escrow(escrow) => Self::Filing(Filing::Escrow(escrow, KeyState::Active), sealings),
             Self::EscrowPending(escrow) => Self::Filing(Filing::Escrow(escrow, KeyState::Pending), sealings),
             Self::Filing(filing, _) => Self::Filing(filing, sealings),
+            Self::JoinSources { links, facts, .. } => Self::JoinSources { links, facts, sealings },
             // No other action is answered with a request for any.
             other => other,
         }

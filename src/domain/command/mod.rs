@@ -1,7 +1,7 @@
 //! Commands: what callers and nodes ask of the replicated state. The answer is a [`Reply`].
 
+mod call;
 pub mod filing;
-pub mod latest;
 pub mod opened;
 mod reply;
 pub mod requests;
@@ -17,29 +17,35 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
 
+pub use self::call::{Answer, Command};
 use self::filing::{Filing, SealedCopy};
-pub use self::latest::Command;
 pub use self::reply::{
     ApprovalAsked, EscrowAnswer, Escrowed, ImportOutcome, KeyConfirmed, Reply, Revealed, SalvageOutcome,
     UploadOutcome,
 };
+use crate::access::approvals::many::{AskMany, RevealMany};
 use crate::access::approvals::reveal;
 use crate::access::changes::AccessAction;
 use crate::access::credentials::enrolment::EnrolmentAction;
 use crate::access::credentials::invitations::InvitationAction;
 use crate::access::credentials::revocation::ListPart;
 use crate::access::credentials::source;
+use crate::access::matching::sources::SourceLink;
+use crate::access::people::accounts::ImportedAccount;
+use crate::access::records::listings::DeviceFact;
 use crate::audit::journal::JournalEntry;
 use crate::audit::notify::NotifyAction;
 use crate::cluster::backup::{BackupPoint, DrillOutcome, RestoreCluster};
 use crate::cluster::recipients::RecipientChange;
 use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::compliance::ExemptionRuling;
+use crate::compliance::agent::AgentReport;
 use crate::keys::{KeyHistory, KeyRecord};
 use crate::machines::reported::MachineReport;
+use crate::salvage::LostChange;
 use crate::state::features::FeatureLevel;
 
-/// What a command does. This list is closed: later releases add to `latest::AddedAction`.
+/// What a command does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// The first entry of a new cluster.
@@ -125,6 +131,48 @@ pub enum Action {
     Notify(NotifyAction),
     /// Record that the caller has signed in to the portal.
     NoteSignIn(NoteSignIn),
+    /// Records the addresses and the zone that a member has announced.
+    MoveNode(NodePlace),
+    /// As [`Action::Salvage`], within the quota of old nodes.
+    HandedOverKeys(Vec<SalvagedKey>),
+    /// Repeat changes that the cluster has lost. At most [`CHANGES_PER_ENTRY_MAX`](crate::salvage::CHANGES_PER_ENTRY_MAX).
+    SalvageChanges {
+        /// The changes, the oldest first.
+        changes: Vec<LostChange>,
+        /// Whether they count against the quota of old nodes.
+        is_handed_over: bool,
+    },
+    /// As [`Action::ReportCompliance`] for one report, with what its agent says of its own work.
+    ReportAgent {
+        /// The report.
+        report: Box<MachineReport>,
+        /// What the agent says.
+        own: AgentReport,
+    },
+    /// Switch two-person control on or off.
+    RequireApproval(bool),
+    /// As [`Action::Reveal`], but a denial that a second person can overrule becomes a request for approval.
+    Escalate(Reveal),
+    /// Let the person with this name ask again, who was denied too often.
+    LiftBlock(String),
+    /// Ask a second person for the keys of many machines.
+    AskMany(AskMany),
+    /// Show a page of those keys.
+    RevealMany(RevealMany),
+    /// Join keys and machines of imports by their source's id of the machine.
+    JoinSources {
+        /// The rows that have such an id.
+        links: Vec<SourceLink>,
+        /// What they say about Entra's devices.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        facts: Vec<DeviceFact>,
+        /// The keys that move, sealed for their next machines.
+        sealings: Vec<SealedCopy>,
+    },
+    /// Link the names of people, and note whose accounts are disabled.
+    ImportAccounts(Vec<ImportedAccount>),
+    /// As [`Action::StoreList`], for a list that may newly revoke a person. Its last part takes back all open grants.
+    StoreRevokingList(ListHeading, ListPart),
 }
 
 impl Action {
@@ -153,6 +201,9 @@ impl Action {
                 | Self::NoteSignIn(_)
                 | Self::Notify(NotifyAction::Advance { .. })
                 | Self::ReportCompliance(_)
+                | Self::ReportAgent { .. }
+                | Self::ImportAccounts(_)
+                | Self::JoinSources { .. }
         )
     }
 
@@ -195,8 +246,34 @@ impl Action {
             Self::ChangeRecipients(..) => "change-recipients",
             Self::Invitation(_) => "invitation",
             Self::StoreList(..) => "store-list",
+            Self::MoveNode(_) => "move-node",
+            Self::ReportAgent { .. } => "report-agent",
+            Self::HandedOverKeys(_) => "handed-over-keys",
+            Self::SalvageChanges { .. } => "salvage-changes",
+            Self::RequireApproval(_) => "require-approval",
+            Self::Escalate(_) => "escalate",
+            Self::LiftBlock(_) => "lift-block",
+            Self::AskMany(_) => "ask-many",
+            Self::RevealMany(_) => "reveal-many",
+            Self::JoinSources { .. } => "join-sources",
+            Self::ImportAccounts(_) => "import-accounts",
+            Self::StoreRevokingList(..) => "store-revoking-list",
         }
     }
+}
+
+/// Where a node runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodePlace {
+    /// The node.
+    pub node: NodeId,
+    /// Host and port of its peer service.
+    pub peer_address: String,
+    /// Host and port of its API.
+    pub api_address: String,
+    /// Its site or availability zone.
+    pub zone: String,
 }
 
 /// The first entry of a new cluster.

@@ -5,8 +5,6 @@ use strongroom_values::ids::RequestId;
 
 use super::Reply;
 use crate::access::records::denial::Denial;
-use crate::state::Table;
-use crate::state::growth::AddedRow;
 use crate::state::rows::{number_key, row};
 
 /// Most requests remembered. A retry that comes after this many other requests counts as a new one. At a
@@ -19,25 +17,16 @@ pub struct RequestRow {
     /// The request.
     pub request: RequestId,
     /// A digest of the caller and the request. Another request under the same id is refused.
+    #[serde(with = "serde_bytes")]
     pub digest: [u8; 32],
     /// The answer.
     pub reply: Reply,
-}
-
-/// Added to a [`RequestRow`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct RequestFields {
     /// The rule that denied the request.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub denial: Option<Denial>,
     /// A second person has allowed the reveal for a user who does not get the key.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_for_other_user: bool,
-}
-
-impl AddedRow for RequestFields {
-    const TABLE: u8 = Table::Request as u8;
 }
 
 /// A slot of the ring that bounds how many requests are remembered.

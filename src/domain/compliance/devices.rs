@@ -4,9 +4,9 @@ use strongroom_values::ids::DeviceId;
 use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
 use super::findings::{Finding, findings_with_errors};
-use super::latest::AgentRecord;
 use super::verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
 use crate::access::MachineAccess;
+use crate::compliance::agent_record::AgentRecord;
 use crate::machines::reported::StateAt;
 use crate::machines::reported::facts::DeviceError;
 

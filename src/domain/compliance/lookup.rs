@@ -25,7 +25,13 @@ pub fn compliance_policy_record(rows: &dyn Rows) -> Result<Option<CompliancePoli
     rows.row(ONLY_ROW)
 }
 
-/// The policy of compliance in force.
+/// The policy of compliance in force, with the members of its groups.
 pub fn compliance_policy(rows: &dyn Rows) -> Result<CompliancePolicy, StateError> {
-    Ok(super::latest::CompliancePolicy::in_force(rows)?.released)
+    let Some(record) = compliance_policy_record(rows)? else { return Ok(CompliancePolicy::default()) };
+    let stored = CompliancePolicy::stored(&record.policy)?;
+    Ok(if stored.groups.is_empty() {
+        stored
+    } else {
+        stored.with_members(&crate::policy::lookup::policy(rows)?)
+    })
 }

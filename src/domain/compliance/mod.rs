@@ -7,17 +7,22 @@
 //! |---|---|
 //! | [`policy`] | the compliance policy |
 //! | [`groups`] | its settings for groups of machines |
+//! | `may_change`, [`mode`] | what it lets an agent do |
+//! | [`agent`], [`agent_record`] | what an agent says of its own work |
 //! | [`requirements`] | what it demands of one machine |
 //! | [`exemption`] | exemptions from it |
 //! | [`verdict`](mod@verdict) | the status of a machine, with the reasons |
 //! | [`findings`](mod@findings) | conflicts between keys and compliance |
 
+pub mod agent;
+pub mod agent_record;
 pub(crate) mod devices;
 pub mod exemption;
 pub mod findings;
 pub mod groups;
-pub mod latest;
 pub mod lookup;
+mod may_change;
+pub mod mode;
 pub mod policy;
 pub mod requirements;
 pub mod verdict;

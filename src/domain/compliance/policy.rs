@@ -7,13 +7,12 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 use strongroom_values::ids::{Identity, Invalid, Timestamp, is_plain};
-use strongroom_values::requirements::DriveSetting;
+use strongroom_values::requirements::{DriveSetting, MayChange};
 use strongroom_values::words::{Cipher, Protector, VolumeKind};
 
 use super::groups::{self, GroupSettings};
 use crate::machines::reported::codes::Code;
 use crate::state::StateError;
-use crate::state::growth::Document;
 use crate::state::rows::{ONLY_ROW, row};
 
 /// Longest policy as JSON, in bytes. The audit record of every change has a copy.
@@ -56,6 +55,9 @@ pub struct CompliancePolicy {
     /// Settings for groups of machines. A machine gets those of the first group that has it.
     #[serde(deserialize_with = "default_for_null", skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupSettings>,
+    /// What agents may change, unless the group of their machine has its own value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub may_change: Option<MayChange>,
 }
 
 impl Default for CompliancePolicy {
@@ -77,6 +79,7 @@ impl Default for CompliancePolicy {
             enforce: false,
             organisation: String::new(),
             groups: Vec::new(),
+            may_change: None,
         }
     }
 }
@@ -100,7 +103,8 @@ impl CompliancePolicy {
     /// # Errors
     /// [`Invalid`] with the path of the setting that is wrong.
     pub fn from_json(text: &str) -> Result<Self, Invalid> {
-        <Self as Document>::read(text)
+        let policy: Self = crate::policy::document::read(text, POLICY_MAX_BYTES)?;
+        policy.check().map(|()| policy)
     }
 
     /// Reads a stored policy, which was checked when it was set.
@@ -108,10 +112,10 @@ impl CompliancePolicy {
     /// # Errors
     /// [`StateError`] if it cannot be read: a newer release has set it.
     pub fn stored(text: &str) -> Result<Self, StateError> {
-        Ok(super::latest::CompliancePolicy::stored(text)?.released)
+        serde_json::from_str(text).map_err(|error| StateError(error.into()))
     }
 
-    /// Writes JSON with every setting, except those of 0.2.0 that are not set.
+    /// Writes JSON with every setting, except the optional ones that are not set.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("names and numbers only, by construction")
     }

@@ -3,13 +3,13 @@
 use strongroom_values::ids::{MachineId, Timestamp};
 use strongroom_values::requirements::{MayChange, Requirements};
 
+use super::lookup;
 use super::policy::CompliancePolicy;
-use super::{latest, lookup};
 use crate::cluster;
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
 
-impl latest::CompliancePolicy {
+impl CompliancePolicy {
     /// The requirements for `machine` at the time `at`, and the group whose settings apply. The machine need not
     /// be known.
     ///
@@ -55,7 +55,7 @@ impl latest::CompliancePolicy {
     }
 }
 
-/// As [`latest::CompliancePolicy::requirements`], by the policy in force.
+/// As [`CompliancePolicy::requirements`], by the policy in force.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -64,5 +64,5 @@ pub fn of(
     machine: &MachineId,
     at: Timestamp,
 ) -> Result<(Requirements, Option<String>), StateError> {
-    latest::CompliancePolicy::in_force(rows)?.requirements(rows, machine, at)
+    lookup::compliance_policy(rows)?.requirements(rows, machine, at)
 }

@@ -18,7 +18,6 @@ pub use super::users::UserRules;
 use super::{Domains, patterns, ticket};
 use crate::policy::is_second;
 use crate::state::StateError;
-use crate::state::growth::Document;
 
 /// Longest policy as JSON, in bytes: each change stores it in an audit record.
 pub const POLICY_MAX_BYTES: usize = 64 * 1_024;
@@ -69,6 +68,10 @@ pub struct Policy {
     /// What an invitation needs. Like `users`, it is written only if it is set.
     #[serde(skip_serializing_if = "InvitationRules::is_unset")]
     pub invitations: InvitationRules,
+    /// A limited desk reaches a machine of a group only if these patterns match it too. `salvage` sets them where a lost
+    /// policy has narrowed a group whose members must stay for the compliance policy.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub desk_groups: BTreeMap<String, Vec<String>>,
 }
 
 /// What an invitation needs.
@@ -186,13 +189,23 @@ pub enum WithoutQuorum {
     Deny,
 }
 
+/// Reads one of the two policies from JSON of at most `max_bytes`.
+pub(crate) fn read<P: serde::de::DeserializeOwned>(text: &str, max_bytes: usize) -> Result<P, Invalid> {
+    if text.len() > max_bytes {
+        let problem = format!("The value is too long. Shorten it to at most {max_bytes} bytes.");
+        return Err(Invalid::new("policy", problem));
+    }
+    strongroom_values::json::read("policy", "policy", text)
+}
+
 impl Policy {
     /// Reads a policy from JSON.
     ///
     /// # Errors
     /// [`Invalid`] with the path of the setting at fault.
     pub fn from_json(text: &str) -> Result<Self, Invalid> {
-        <Self as Document>::read(text)
+        let policy: Self = read(text, POLICY_MAX_BYTES)?;
+        policy.check().map(|()| policy)
     }
 
     /// Reads a stored policy, which was checked when it was set.
@@ -200,7 +213,12 @@ impl Policy {
     /// # Errors
     /// [`StateError`] if it does not decode: this release is older than the one that accepted it.
     pub fn stored(text: &str) -> Result<Self, StateError> {
-        Ok(super::latest::Policy::stored(text)?.released)
+        serde_json::from_str(text).map_err(|error| StateError(error.into()))
+    }
+
+    /// Forgets the limits of groups that are gone, so that no later group of that name inherits one.
+    pub(crate) fn drop_unused_desk_groups(&mut self) {
+        self.desk_groups.retain(|name, _| self.groups.contains_key(name));
     }
 
     /// As JSON, with every setting written out.
@@ -228,7 +246,11 @@ impl Policy {
             Self::check_group_name("policy.groups", name)?;
             check_patterns(&format!("policy.groups.{name}"), patterns)?;
         }
-        self.approval.check(&self.groups)
+        self.approval.check(&self.groups)?;
+        self.desk_groups.iter().try_for_each(|(name, patterns)| {
+            Self::check_group_name("policy.desk_groups", name)?;
+            check_patterns(&format!("policy.desk_groups.{name}"), patterns)
+        })
     }
 
     pub(crate) fn check_group_name(field: &str, name: &str) -> Result<(), Invalid> {

@@ -4,7 +4,6 @@
 pub mod document;
 mod domains;
 mod in_force;
-pub mod latest;
 pub mod lookup;
 pub mod patterns;
 pub(crate) mod reason;

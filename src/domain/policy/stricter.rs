@@ -5,36 +5,35 @@ use std::collections::BTreeSet;
 use strongroom_values::ids::Role;
 
 use super::document::{PATTERNS_MAX, POLICY_MAX_BYTES, Policy, check_patterns};
-use super::latest;
 use super::patterns::{Coverage, is_of_people};
 use super::users::NEVER_MAX;
 
 /// The pattern for every machine.
 const ALL: &str = "*";
 
-impl latest::Policy {
+impl Policy {
     /// This policy with the restrictions of `lost`. It allows nothing that this one forbids.
     ///
     /// A group for which `has_requirements` holds is narrowed for desks only. A machine that left it would get other
     /// requirements, and its agent would act on them.
     pub(crate) fn restricted_by(&self, lost: &Self, has_requirements: impl Fn(&str) -> bool) -> Self {
-        let mut both = Self { released: self.released.with_rules_of(lost), ..self.clone() };
+        let mut both = self.with_rules_of(lost);
         for (name, group) in &self.groups {
             let allowed = lost.allowed_of(name, group);
-            let limit = self.added.desk_groups.get(name);
+            let limit = self.desk_groups.get(name);
             let own = limit.unwrap_or(group);
             if covers_all(&allowed, group) || covers_all(&allowed, own) {
                 continue;
             }
             let narrow = in_both(own, &allowed);
             if has_requirements(name) || limit.is_some() {
-                both.added.desk_groups.insert(name.clone(), narrow);
+                both.desk_groups.insert(name.clone(), narrow);
             } else {
-                both.released.groups.insert(name.clone(), narrow);
+                both.groups.insert(name.clone(), narrow);
             }
         }
-        both.released.add_approvals_of(self);
-        both.released.add_approvals_of(lost);
+        both.add_approvals_of(self);
+        both.add_approvals_of(lost);
         both.shrink_to_fit(self);
         both
     }
@@ -43,7 +42,7 @@ impl latest::Policy {
     fn allowed_of(&self, name: &str, group: &[String]) -> Vec<String> {
         // As in a scope, the case of a name does not matter.
         let same = self.groups.iter().filter(|(own, _)| own.eq_ignore_ascii_case(name));
-        same.flat_map(|(name, own)| match self.added.desk_groups.get(name) {
+        same.flat_map(|(name, own)| match self.desk_groups.get(name) {
             None => own.clone(),
             Some(limit) if covers_all(own, group) => limit.clone(),
             Some(limit) => in_both(own, limit),
@@ -62,14 +61,14 @@ impl latest::Policy {
         };
         let is_invalid = check_patterns("", &self.approval.machines).is_err();
         if is_invalid || (stays_too_large(self) && self.approval_patterns().ne(own.approval_patterns())) {
-            self.released.approval.machines = vec![ALL.to_owned()];
+            self.approval.machines = vec![ALL.to_owned()];
         }
         while self.users.never.len() > own.users.never.len()
             && (self.users.never.len() > NEVER_MAX || stays_too_large(self))
         {
             // This account may become a user now, so no user gets a key without a second person.
-            self.released.users.never.pop();
-            self.released.approval.machines = vec![ALL.to_owned()];
+            self.users.never.pop();
+            self.approval.machines = vec![ALL.to_owned()];
         }
         while is_too_large(self) {
             match self.narrowed_scopes(own).max_by_key(|list| list.len()) {
@@ -81,17 +80,15 @@ impl latest::Policy {
 
     /// The lists that differ from those of `own`, and that no approval depends on.
     fn narrowed_scopes<'a>(&'a mut self, own: &'a Self) -> impl Iterator<Item = &'a mut Vec<String>> {
-        let Policy { groups, approval, .. } = &mut self.released;
+        let Self { groups, approval, desk_groups, .. } = self;
         let guards = move |name: &String| approval.groups.contains(name) && approval.machines != [ALL];
         let groups =
             groups.iter_mut().filter(move |(name, list)| own.groups[*name] != **list && !guards(name));
-        let of_desks = self.added.desk_groups.iter_mut();
-        let of_desks = of_desks.filter(|(name, list)| own.added.desk_groups.get(*name) != Some(list));
+        let of_desks = desk_groups.iter_mut();
+        let of_desks = of_desks.filter(|(name, list)| own.desk_groups.get(*name) != Some(list));
         groups.chain(of_desks).map(|(_, list)| list)
     }
-}
 
-impl Policy {
     /// The stricter value of each setting but groups and approvals. Reasons and retention stay, because they give no key.
     fn with_rules_of(&self, lost: &Self) -> Self {
         let mut both = self.clone();
@@ -162,12 +159,12 @@ fn in_both(own: &[String], other: &[String]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn policy(json: &str) -> latest::Policy {
-        latest::Policy::from_json(json).unwrap()
+    fn policy(json: &str) -> Policy {
+        Policy::from_json(json).unwrap()
     }
 
     /// The group `kiosks` has requirements. The result is a valid policy, and a second time changes nothing.
-    fn restricted(own: &latest::Policy, lost: &latest::Policy) -> latest::Policy {
+    fn restricted(own: &Policy, lost: &Policy) -> Policy {
         let both = own.restricted_by(lost, |group| group == "kiosks");
         assert_eq!(policy(&both.to_json()), both);
         assert_eq!(both.restricted_by(lost, |group| group == "kiosks"), both);
@@ -290,7 +287,7 @@ mod tests {
         let kiosks = |count| policy(&format!(r#"{{"groups": {{"kiosks": {:?}}}}}"#, names("K", count)));
         let both = restricted(&kiosks(1_000), &kiosks(999));
         assert_eq!((&both.groups, &both.approval), (&kiosks(1_000).groups, &Default::default()));
-        assert_eq!(both.added.desk_groups["kiosks"], names("K", 249));
+        assert_eq!(both.desk_groups["kiosks"], names("K", 249));
 
         // The longest list that was narrowed is also one of approvals.
         let with_board = |board, kiosks| {

@@ -112,7 +112,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::policy::latest::Policy;
+    use crate::policy::document::Policy;
 
     fn never(patterns: &[&str]) -> String {
         json!({"users": {"never": patterns}}).to_string()

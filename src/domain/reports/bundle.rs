@@ -8,7 +8,8 @@ use super::lookup;
 use crate::access::MachineAccess;
 use crate::access::credentials::scope::Members;
 use crate::compliance::Exemption;
-use crate::compliance::latest::{AgentRecord, ModeSubject};
+use crate::compliance::agent_record::AgentRecord;
+use crate::compliance::mode::ModeSubject;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::{MachineKeyState, all_keys_of};
 use crate::machines::MachineRecord;
@@ -16,7 +17,7 @@ use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::history::CHANGES_MAX;
 use crate::machines::reported::{ComplianceChange, ComplianceRecord, LastContact};
 use crate::policy::patterns::PatternTargets;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Everything known of one machine.

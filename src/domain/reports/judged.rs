@@ -7,8 +7,8 @@ use strongroom_values::words::{FindingKind, ReasonKind, VolumeKind};
 
 use super::query::{MachineFilter, MachineQuery};
 use super::row::Cell;
+use crate::compliance::agent_record::AgentRecord;
 use crate::compliance::findings::{findings_of_keys, findings_with_errors};
-use crate::compliance::latest::AgentRecord;
 use crate::compliance::policy::asks_for_pin;
 use crate::compliance::{
     CompliancePolicy, Evidence, Exemption, ExemptionGrant, Finding, KeyFacts, Reason, Verdict, devices,

@@ -6,7 +6,7 @@ use strongroom_values::secrets::SecretKind;
 
 use super::query::RecoveryFilter;
 use super::row::{Cell, columns};
-use crate::audit::facts::{AnsweredBy, Facts};
+use crate::audit::facts::AnsweredBy;
 use crate::audit::query::is_named;
 use crate::audit::whereabouts::machines_of_key;
 use crate::audit::{AuditEvent, AuditRecord};
@@ -50,7 +50,6 @@ impl<'a> AuditedRequest<'a> {
     /// The request in `record`, if that is one.
     pub fn in_record(record: &'a AuditRecord) -> Option<Self> {
         let AuditRecord { sequence, at, ref by, ref source, ref event, .. } = *record;
-        let event = event.released()?;
         let (reason, (status, details)) = match event {
             AuditEvent::Reveal { reason, denied, .. } => (reason, outcome(denied.as_ref())),
             AuditEvent::ApprovalAsked { reason, approval, expires_at, .. } => {
@@ -62,7 +61,7 @@ impl<'a> AuditedRequest<'a> {
             }
             _ => return None,
         };
-        let facts = Facts::of(event);
+        let facts = event.facts();
         Some(Self {
             at: facts.decided_at.unwrap_or(at),
             by: facts.actor.unwrap_or(by),

@@ -9,7 +9,6 @@ use strongroom_values::ids::MachineId;
 
 use super::lookup;
 use crate::audit::AuditEvent;
-use crate::audit::latest::Event;
 use crate::audit::query::{Filter, Window};
 use crate::compliance::Exemption;
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -64,11 +63,9 @@ impl WaitingExemptions {
         let mut has_missed = !is_near || window.is_overtaken(rows)?;
         while !has_missed && !window.is_empty() {
             for record in window.next_records(rows, &Filter::default(), false)? {
-                if let Event::Released(
-                    AuditEvent::ExemptionRequested { machine, .. }
-                    | AuditEvent::MachineRenamed { machine, .. }
-                    | AuditEvent::MachinesJoined { machine, .. },
-                ) = record.event
+                if let AuditEvent::ExemptionRequested { machine, .. }
+                | AuditEvent::MachineRenamed { machine, .. }
+                | AuditEvent::MachinesJoined { machine, .. } = record.event
                 {
                     has_missed |= self.candidates.len() >= CANDIDATES_MAX;
                     self.candidates.extend((!has_missed).then_some(machine));
@@ -104,7 +101,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::access::credentials::source::Source;
+    use crate::access::credentials::source::RecordedSource;
     use crate::audit::{AuditRecord, Heads};
     use crate::compliance::ExemptionRequest;
     use crate::state::StateExt as _;
@@ -128,17 +125,10 @@ mod tests {
 
     fn audit(rows: &mut Memory, event: AuditEvent) {
         let sequence = lookup::heads(rows).expect("memory").audit.sequence + 1;
-        let (by, source) = (identity(Role::Helpdesk, "desk1"), Source { node: 1, address: String::new() });
+        let (by, source) =
+            (identity(Role::Helpdesk, "desk1"), RecordedSource { node: 1, address: String::new() });
         let (at, position) = (Timestamp(0), LogPosition::default());
-        rows.put(&AuditRecord {
-            sequence,
-            previous: [0; 32],
-            at,
-            by,
-            source,
-            position,
-            event: Event::from(event),
-        });
+        rows.put(&AuditRecord { sequence, previous: [0; 32], at, by, source, position, event });
         rows.put(&Heads { audit: ChainHead { sequence, hash: [0; 32] }, ..Heads::default() });
     }
 

@@ -12,12 +12,11 @@ use strongroom_values::typed::lower;
 use super::LostChange;
 use crate::access::credentials::invitations::Invitee;
 use crate::audit::AuditEvent;
-use crate::audit::latest::{AddedEvent, Event};
 use crate::cluster::ClusterRecord;
 use crate::state::decision::Decision;
-use crate::state::growth::AddedRow;
+use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, RowsExt as _, State, StateError};
+use crate::state::{Rows, RowsExt as _, State, StateError, Table};
 
 /// The total that all old nodes together may hand over to one cluster. It is limited because an old node may be stolen.
 /// Anything more needs the `salvage` command, and therefore the offline identity.
@@ -36,8 +35,8 @@ pub struct HandedOver {
     pub used: Quota,
 }
 
-impl AddedRow for HandedOver {
-    const TABLE: u8 = 141;
+impl KeyedRow for HandedOver {
+    const TABLE: Table = Table::HandedOver;
 }
 
 /// The last log entry that removed access. Restoring an older backup would bring that access back. There is only one
@@ -49,8 +48,8 @@ pub struct LastEnding {
     pub index: u64,
 }
 
-impl AddedRow for LastEnding {
-    const TABLE: u8 = 142;
+impl KeyedRow for LastEnding {
+    const TABLE: Table = Table::LastEnding;
 }
 
 /// The last log entry that purged a computer or erased a person. The log up to that entry still contains the deleted
@@ -64,8 +63,8 @@ pub struct LastErasure {
     pub due: Timestamp,
 }
 
-impl AddedRow for LastErasure {
-    const TABLE: u8 = 143;
+impl KeyedRow for LastErasure {
+    const TABLE: Table = Table::LastErasure;
 }
 
 impl LastErasure {
@@ -163,30 +162,26 @@ impl HandedOver {
 
 impl<'a> Subject<'a> {
     /// The subjects that `event` decides about, if a caller in `role` causes it.
-    pub(crate) fn decided_by(event: &'a Event, role: Role) -> Vec<Self> {
+    pub(crate) fn decided_by(event: &'a AuditEvent, role: Role) -> Vec<Self> {
         use AuditEvent::*;
-        if let Event::Added(AddedEvent::AccountSwitched { name, is_enabled: true }) = event {
-            return vec![Self::Account(name)];
-        }
-        match event.released() {
-            Some(MachinePurged { machine, .. }) => vec![Self::Enrolment(machine), Self::Purge(machine)],
-            Some(DeviceRevoked { machine } | MachineReleased { machine }) => {
+        match event {
+            AccountSwitched { name, is_enabled: true } => vec![Self::Account(name)],
+            MachinePurged { machine, .. } => vec![Self::Enrolment(machine), Self::Purge(machine)],
+            DeviceRevoked { machine } | MachineReleased { machine } => {
                 vec![Self::Enrolment(machine)]
             }
-            Some(DeviceSettled { device, accepted: true, .. }) => vec![Self::Device(*device)],
-            Some(KeyStateChanged { state, .. }) if state.is_disputed_or_withdrawn() => Vec::new(),
-            Some(KeyStateChanged { key_id, import, .. } | KeyMoved { key_id, import, .. }) => {
-                [Self::Key(*key_id)]
-                    .into_iter()
-                    .chain(import.is_none().then_some(Self::Filing(*key_id)))
-                    .collect()
-            }
+            DeviceSettled { device, accepted: true, .. } => vec![Self::Device(*device)],
+            KeyStateChanged { state, .. } if state.is_disputed_or_withdrawn() => Vec::new(),
+            KeyStateChanged { key_id, import, .. } | KeyMoved { key_id, import, .. } => [Self::Key(*key_id)]
+                .into_iter()
+                .chain(import.is_none().then_some(Self::Filing(*key_id)))
+                .collect(),
             // Only an officer's reactivation clears the Lost status, because a thief may have started the computer.
-            Some(MachineReactivated { machine }) if role != Role::Officer => vec![Self::Retirement(machine)],
-            Some(MachineReactivated { machine }) => vec![Self::Retirement(machine), Self::Loss(machine)],
-            Some(UserAdded { machine, user }) => vec![Self::Assignment(machine, user)],
-            Some(UsersRestored { machine, .. }) => vec![Self::Users(machine)],
-            Some(PersonForgotten { name, .. }) => vec![Self::Person(name)],
+            MachineReactivated { machine } if role != Role::Officer => vec![Self::Retirement(machine)],
+            MachineReactivated { machine } => vec![Self::Retirement(machine), Self::Loss(machine)],
+            UserAdded { machine, user } => vec![Self::Assignment(machine, user)],
+            UsersRestored { machine, .. } => vec![Self::Users(machine)],
+            PersonForgotten { name, .. } => vec![Self::Person(name)],
             _ => Vec::new(),
         }
     }
@@ -228,12 +223,11 @@ impl<'a> Subject<'a> {
 }
 
 /// Whether `event` removes or restricts access.
-pub fn is_ending(event: &Event) -> bool {
+pub fn is_ending(event: &AuditEvent) -> bool {
     use AuditEvent::*;
     matches!(
-        event.released(),
-        Some(
-            AccessRevoked { .. }
+        event,
+        AccessRevoked { .. }
                 | CompliancePolicySet { .. }
                 | DeviceRevoked { .. }
                 | DeviceSettled { accepted: false, .. }
@@ -254,13 +248,10 @@ pub fn is_ending(event: &Event) -> bool {
                 | RecipientRemoved { .. }
                 | RevocationListStored { .. }
                 | UserRemoved { .. }
-        )
     ) || matches!(
         event,
-        Event::Added(
-            AddedEvent::ChangeSalvaged { .. }
-                | AddedEvent::ControlSwitched { is_on: true }
-                | AddedEvent::AccountSwitched { is_enabled: false, .. }
-        )
+        AuditEvent::ChangeSalvaged { .. }
+            | AuditEvent::ControlSwitched { is_on: true }
+            | AuditEvent::AccountSwitched { is_enabled: false, .. }
     )
 }

@@ -22,11 +22,10 @@ use crate::access::records::releases::released_at;
 use crate::access::records::renames::{LostRename, UNKNOWN_AGE};
 use crate::access::records::usage::Usage;
 
-use crate::audit::latest::{AddedEvent, Event};
 use crate::audit::{AuditEvent, AuditRecord, lookup};
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::number_key;
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -97,30 +96,29 @@ impl MachineReader {
 
     /// Notes the next `record` of the trail.
     pub fn note(&mut self, record: &AuditRecord) {
-        if let Some(
-            AuditEvent::MachinesJoined { name, machine } | AuditEvent::MachineRenamed { name, machine },
-        ) = record.event.released()
+        if let AuditEvent::MachinesJoined { name, machine } | AuditEvent::MachineRenamed { name, machine } =
+            &record.event
         {
             let mut ids = self.former_ids.remove(name).unwrap_or_default();
             ids.insert(name.clone(), (record.at, record.head()));
             self.former_ids.entry(machine.clone()).or_default().extend(ids);
         }
-        if matches!(&record.event, Event::Added(AddedEvent::ChangeSalvaged { kind, .. }) if [KEY_MOVED, KEY_MISFILED, KEYS_IN_USE].contains(&kind.as_str()))
+        if matches!(&record.event, AuditEvent::ChangeSalvaged { kind, .. } if [KEY_MOVED, KEY_MISFILED, KEYS_IN_USE].contains(&kind.as_str()))
         {
             self.last_hold = Some((record.at, record.head()));
         }
-        let (records, id) = match record.event.released() {
-            Some(AuditEvent::MachineLost { machine, .. }) => (&mut self.losses, machine),
-            Some(AuditEvent::MachineRetired { machine, .. }) => (&mut self.retirements, machine),
-            Some(AuditEvent::MachineReactivated { machine }) => (&mut self.reactivations, machine),
-            Some(AuditEvent::MachinesJoined { name, machine }) => {
+        let (records, id) = match &record.event {
+            AuditEvent::MachineLost { machine, .. } => (&mut self.losses, machine),
+            AuditEvent::MachineRetired { machine, .. } => (&mut self.retirements, machine),
+            AuditEvent::MachineReactivated { machine } => (&mut self.reactivations, machine),
+            AuditEvent::MachinesJoined { name, machine } => {
                 self.merges.insert(name.clone(), (record.at, record.head()));
                 (self.renames.entry(name.clone()).or_default(), machine)
             }
-            Some(AuditEvent::MachineReleased { machine }) => {
+            AuditEvent::MachineReleased { machine } => {
                 return self.releases.entry(machine.clone()).or_default().push((record.at, record.head()));
             }
-            Some(AuditEvent::MachineRenamed { name, machine }) => {
+            AuditEvent::MachineRenamed { name, machine } => {
                 (self.renames.entry(name.clone()).or_default(), machine)
             }
             _ => return,

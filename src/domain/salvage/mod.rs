@@ -251,7 +251,7 @@ impl LostChange {
     /// # Errors
     /// [`Invalid`] if the bytes are damaged, or a later release wrote them.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Invalid> {
-        crate::state::message_pack::decode(bytes).map_err(|_| {
+        crate::state::record::decode_message_pack(bytes).map_err(|_| {
             Invalid::new(
                 "changes",
                 "The node cannot read the changes to recover. Upgrade every node to the release that sent \

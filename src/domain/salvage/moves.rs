@@ -121,8 +121,8 @@ impl MoveReader {
         record: &AuditRecord,
         was_called: impl Fn(&MachineId, &MachineId) -> bool,
     ) -> Result<Vec<LostChange>, StateError> {
-        match record.event.released() {
-            Some(AuditEvent::KeyMoved { key_id, machine, from_key_id, from_machine, .. })
+        match &record.event {
+            AuditEvent::KeyMoved { key_id, machine, from_key_id, from_machine, .. }
                 if key_id == from_key_id || has_copy_elsewhere(rows, *key_id, *from_key_id)? =>
             {
                 if let Some(moves) = self.deferred.get_mut(machine) {
@@ -143,16 +143,14 @@ impl MoveReader {
                 }
                 self.deferred.entry(from_machine.clone()).or_default().insert(*from_key_id, lost);
             }
-            Some(
-                AuditEvent::MachineRenamed { name, machine } | AuditEvent::MachinesJoined { name, machine },
-            ) => {
+            AuditEvent::MachineRenamed { name, machine } | AuditEvent::MachinesJoined { name, machine } => {
                 let Some(moves) = self.deferred.remove(name) else { return Ok(Vec::new()) };
                 if resolve(rows, name, "")?.id() != resolve(rows, machine, "")?.id() {
                     return Ok(moves.into_values().collect());
                 }
                 self.deferred.entry(machine.clone()).or_default().extend(moves);
             }
-            Some(AuditEvent::MachinePurged { machine, .. }) => {
+            AuditEvent::MachinePurged { machine, .. } => {
                 return Ok(self.deferred.remove(machine).unwrap_or_default().into_values().collect());
             }
             _ => {}

@@ -13,8 +13,8 @@ use crate::access::computer::Computer;
 use crate::access::records::key_past::KeyPast;
 use crate::keys::KeyRecord;
 use crate::policy::patterns::is_of_people;
-use crate::state::growth::AddedRow;
-use crate::state::{Rows, StateError};
+use crate::state::keyed::KeyedRow;
+use crate::state::{Rows, StateError, Table};
 use crate::{access, audit, machines, policy};
 
 /// The [`KeyPast`] of a secret that the cluster lacks, stored by fingerprint. It is attached to the key when the key is
@@ -26,8 +26,8 @@ pub struct AwaitedPast {
     pub past: KeyPast,
 }
 
-impl AddedRow for AwaitedPast {
-    const TABLE: u8 = 166;
+impl KeyedRow for AwaitedPast {
+    const TABLE: Table = Table::AwaitedPast;
 }
 
 impl AwaitedPast {

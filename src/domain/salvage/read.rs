@@ -28,10 +28,8 @@ use crate::access::records::undos::lost_undo;
 use crate::access::{self, MachineAccess, approvals};
 
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
-use crate::audit::latest::AddedEvent;
 use crate::audit::{AuditEvent, AuditRecord, lookup};
 use crate::cluster::recipients::OfflineRecipients;
-use crate::state::growth::Grown;
 use crate::state::{Rows, RowsExt as _, StateError};
 use crate::{cluster, compliance, keys, policy};
 
@@ -145,9 +143,7 @@ pub fn of_unapplied(
         && let Some(last) = page.last()
     {
         after = last.sequence;
-        has_list |= page
-            .iter()
-            .any(|record| matches!(record.event.released(), Some(AuditEvent::RevocationListStored { .. })));
+        has_list |= page.iter().any(|record| matches!(record.event, AuditEvent::RevocationListStored { .. }));
         changes.extend(of_records(rows, page, &mut reader)?);
     }
     for access in machines {
@@ -250,10 +246,7 @@ fn of_records(
     reader: &mut MachineReader,
 ) -> Result<Vec<LostChange>, StateError> {
     let is_about_profiles = |record: &AuditRecord| {
-        matches!(
-            record.event.released(),
-            Some(AuditEvent::AccessRevoked { .. } | AuditEvent::InvitationUsed { .. })
-        )
+        matches!(record.event, AuditEvent::AccessRevoked { .. } | AuditEvent::InvitationUsed { .. })
     };
     let profiles =
         rows.rows(&[], None, if records.iter().any(is_about_profiles) { PROFILES_MAX } else { 0 })?;
@@ -261,36 +254,29 @@ fn of_records(
     for record in records {
         reader.note(&record);
         changes.extend(reader.moves(rows, &record)?);
-        if let Some(AuditEvent::MachinePurged { machine, keys, .. }) = record.event.released() {
+        if let AuditEvent::MachinePurged { machine, keys, .. } = &record.event {
             changes.extend(reader.renames_of_purged(machine, keys));
         }
-        let change = match record.event.released() {
-            Some(AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. }) => {
+        let change = match &record.event {
+            AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. } => {
                 journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
             }
-            Some(AuditEvent::PersonReleased { name, names, machines }) => {
+            AuditEvent::PersonReleased { name, names, machines } => {
                 changes.extend(of_release(rows, &record, (name, names), *machines > 0)?);
                 continue;
             }
-            Some(event) => of_event(rows, &profiles, event, record.at)?,
-            None => match &record.event {
-                Grown::Added(AddedEvent::ControlSwitched { is_on: true }) => {
-                    approvals::is_on(rows)?.then_some(Change::ControlSwitchedOn)
+            AuditEvent::ControlSwitched { is_on: true } => {
+                approvals::is_on(rows)?.then_some(Change::ControlSwitchedOn)
+            }
+            AuditEvent::AccountSwitched { name, is_enabled: false } => of_disabled_account(rows, name)?,
+            // The source salvaged this undo itself, and it may not have been repeated there.
+            AuditEvent::ChangeSalvaged { kind, about, .. } if kind == super::IMPORT_UNDONE => {
+                match about.parse().map(RequestId) {
+                    Ok(import) => lost_undo(rows, import)?.map(|_| Change::ImportUndone { import }),
+                    Err(_) => None,
                 }
-                Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => {
-                    of_disabled_account(rows, name)?
-                }
-                // The source salvaged this undo itself, and it may not have been repeated there.
-                Grown::Added(AddedEvent::ChangeSalvaged { kind, about, .. })
-                    if kind == super::IMPORT_UNDONE =>
-                {
-                    match about.parse().map(RequestId) {
-                        Ok(import) => lost_undo(rows, import)?.map(|_| Change::ImportUndone { import }),
-                        Err(_) => None,
-                    }
-                }
-                _ => None,
-            },
+            }
+            event => of_event(rows, &profiles, event, record.at)?,
         };
         let Some(change) = change else { continue };
         // The cluster may have the record of an undo, and still lack its later steps.
@@ -330,7 +316,7 @@ fn of_release(
     // someone else may have received the name since.
     let next = AuditRecord::after(rows, record.sequence, 1)?.pop();
     let (at, by) = match next.filter(|next| next.position == record.position).map(|next| next.event) {
-        Some(Grown::Added(AddedEvent::ChangeSalvaged { made_at, made_by, .. })) => (made_at, made_by),
+        Some(AuditEvent::ChangeSalvaged { made_at, made_by, .. }) => (made_at, made_by),
         _ => (record.at, Some(record.by.clone())),
     };
     for name in names {
@@ -436,7 +422,7 @@ fn journal_entry(record: AuditRecord) -> Option<JournalEntry> {
     let (half, _) = hash.split_first_chunk::<16>()?;
     let id = uuid::Builder::from_custom_bytes(*half).into_uuid();
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
-    let reveal = match event.into_released()? {
+    let reveal = match event {
         AuditEvent::RevealReconciled { reveal, .. } => *reveal,
         AuditEvent::Reveal { key_id, machine, user, reason, denied } => DegradedReveal {
             request: RequestId(id),

@@ -4,8 +4,9 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::digest::Canonical;
 use strongroom_values::ids::Timestamp;
 
-use super::growth::AddedRow;
 use super::{State, StateError};
+use crate::state::Table;
+use crate::state::keyed::KeyedRow;
 
 /// When the cluster last decided about a subject. The row key is a digest, so the row outlasts an erasure and holds no name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,8 +16,8 @@ pub struct Decision {
     pub at: Timestamp,
 }
 
-impl AddedRow for Decision {
-    const TABLE: u8 = 140;
+impl KeyedRow for Decision {
+    const TABLE: Table = Table::Decision;
 }
 
 impl Decision {

@@ -10,9 +10,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::Timestamp;
 
-use super::growth::AddedRow;
 use super::rows::{ONLY_ROW, row};
-use super::{Rows, StateError, Table};
+use super::{Rows, StateError};
 use crate::state::RowsExt as _;
 
 /// A feature level. Data below [`FeatureLevel::FIRST`] is converted when it is opened.
@@ -41,6 +40,9 @@ pub struct FeatureLevelRecord {
     /// When the cluster was created, or when its data from before 0.3.0 was upgraded. Rules read this as the time since
     /// which releases of names and sign-ins are recorded, so raising the level does not change it.
     pub raised_at: Timestamp,
+    /// Since when the cluster records which device has sent a key, if that did not begin at `raised_at`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proofs_since: Option<Timestamp>,
 }
 
 /// Says that the leader has checked all computers for duplicates and for missing names in the index: one row, absent
@@ -49,18 +51,6 @@ pub struct FeatureLevelRecord {
 pub struct ReviewRecord {
     /// When the migration ended.
     pub done_at: Timestamp,
-}
-
-/// Added to the [`FeatureLevelRecord`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct LevelFields {
-    /// Since when the cluster records which device has sent a key. Without this row, that began at `raised_at`.
-    pub proofs_since: Timestamp,
-}
-
-impl AddedRow for LevelFields {
-    const TABLE: u8 = Table::FeatureLevel as u8;
 }
 
 /// The feature level of the cluster.

@@ -7,33 +7,32 @@
 //! | module | contents |
 //! |---|---|
 //! | [`rows`] | the macro that declares a row, and helpers for row keys |
-//! | [`encoding`] | how a value becomes bytes |
+//! | [`record`] | how a row becomes bytes, and how its type may grow |
 //! | `typed` | reading and writing rows of a type |
 //! | [`features`] | the feature level: which row formats every member can read |
 //! | `cache` | decoded rows, for the length of one log entry or request |
 //! | `decision` | when the cluster last decided about a subject |
-//! | `growth` | how a stored type gains fields and variants |
+//! | [`keyed`] | rows that do not hold their own keys |
 //! | `memory` | a state in memory, for tests |
 
 pub mod cache;
 pub(crate) mod decision;
 pub mod features;
-pub mod growth;
+pub mod keyed;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
-pub(crate) mod message_pack;
 pub mod rows;
 mod typed;
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-pub use strongroom_rows::{StateError, encoding};
+pub use strongroom_rows::{StateError, record};
 use strongroom_rows::{Tables, TablesMut};
 use strongroom_values::ids::MachineId;
 
 use self::cache::Cache;
-pub use self::typed::{Encode, RowsExt, StateExt, decode_row};
+pub use self::typed::{Encode, RowsExt, StateExt, Unscoped, decode_row};
 
 /// A type of row.
 pub trait Row: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
@@ -201,8 +200,7 @@ pub enum Table {
     OlderKey = 31,
     /// Key id (16 bytes): what the source of an imported key says about it.
     KeyOrigin = 32,
-    /// One row: says that machines of older releases were migrated. Under longer keys, the rows that releases after
-    /// 0.2.0 have added.
+    /// One row: says that machines of older releases were migrated.
     Review = 33,
     /// Person: the generation of their sessions of the portal.
     SessionGeneration = 34,
@@ -248,4 +246,60 @@ pub enum Table {
     NodeKey = 72,
     /// Id of a device or a profile (16 bytes): the newest CA that it was given.
     KnownAuthority = 73,
+    /// Machine id: who has signed in on it, and what imports say about its users.
+    Usage = 130,
+    /// Key id (16 bytes): what has happened to a key on other machines.
+    KeyPast = 131,
+    /// As [`Table::Device`]: other devices with that name.
+    Namesakes = 132,
+    /// As [`Table::Person`]: people whose accounts are disabled.
+    Disabled = 133,
+    /// As [`Table::Audit`]: the rule behind a denial.
+    AuditedDenial = 134,
+    /// Digest of a subject: when the cluster last decided about it.
+    Decision = 140,
+    /// One row: how much old nodes have handed over.
+    HandedOver = 141,
+    /// One row: the last entry that ended a right.
+    LastEnding = 142,
+    /// One row: when the logs must forget what was erased.
+    LastErasure = 143,
+    /// Machine id: what its agent says of its own work.
+    Agent = 150,
+    /// One row: two-person control.
+    Control = 160,
+    /// Importer: recent changes of users.
+    UserChanges = 161,
+    /// The stable part of an id: actions that wait for a second person.
+    SecondPerson = 162,
+    /// The same, machine id: the computers that such an action lists.
+    Listed = 163,
+    /// Name: approval requirements from names that were once linked to it.
+    FormerLinks = 164,
+    /// One row: recent reveals of many keys.
+    Wave = 165,
+    /// Fingerprint (32 bytes): the past of a key that a salvage has not brought yet.
+    AwaitedPast = 166,
+    /// Import (16 bytes): its totals.
+    ImportChanges = 170,
+    /// One row: the last import of the directory.
+    DirectoryRun = 171,
+    /// Digest of an account: who had its name before.
+    FormerHolder = 172,
+    /// What the upgrade from 0.4.0 or earlier notes for itself.
+    Upgrade = 173,
+}
+
+impl Table {
+    /// The table whose row under the same key is about a row of this one, and is deleted with it.
+    fn dependent(self) -> Option<Self> {
+        match self {
+            Self::Access => Some(Self::Usage),
+            Self::Audit => Some(Self::AuditedDenial),
+            Self::Device => Some(Self::Namesakes),
+            Self::Key => Some(Self::KeyPast),
+            Self::Person => Some(Self::Disabled),
+            _ => None,
+        }
+    }
 }

@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{Row, Rows, State, StateError, Table, Visibility, encoding, growth};
+use super::{Row, Rows, State, StateError, Table, Visibility, record};
 
 /// Most rows outside a scope that one read skips. Writes to the database wait during the read.
 const HIDDEN_ROWS_MAX: usize = 100_000;
 /// Smallest page size once a read has met rows outside the scope.
 const PAGE_ROWS: usize = 256;
+
+/// A type of row that belongs to no machine, so that no scope hides it.
+pub trait Unscoped: Row {}
 
 /// Typed reads. Each fails with a [`StateError`] if the storage fails or a row does not decode.
 pub trait RowsExt {
@@ -67,6 +70,11 @@ pub trait RowsExt {
         Ok(shown)
     }
 
+    /// As [`rows`](RowsExt::rows), for a caller that need not decode them all.
+    fn encoded_rows<R: Unscoped>(&self, after: &[u8], limit: usize) -> Result<Vec<bytes::Bytes>, StateError> {
+        self.as_rows().values(R::TABLE, &[], Some(after), limit)
+    }
+
     /// As [`rows`](RowsExt::rows), with the rows that a scope hides. They must not reach an answer.
     fn rows_of_all<R: Row>(&self, after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
         read_range(self.as_rows(), &[], after, limit)
@@ -112,11 +120,11 @@ pub trait StateExt: State {
         self.put(row);
     }
 
-    /// Removes the row under `key`, if there is one, together with its [added fields](growth::AddedRow).
+    /// Removes the row under `key`, if there is one, together with the row that depends on it.
     fn delete<R: Row>(&mut self, key: &[u8]) {
         remove(self, R::TABLE, key);
-        if let Some((table, key)) = growth::added_fields_of(R::TABLE, key) {
-            remove(self, table, &key);
+        if let Some(table) = R::TABLE.dependent() {
+            remove(self, table, key);
         }
     }
 }
@@ -135,7 +143,7 @@ pub trait Encode {
 
 impl<R: Row> Encode for R {
     fn encode_into(&self, bytes: &mut Vec<u8>) {
-        encoding::encode_into(self, bytes);
+        record::encode_into(self, bytes);
     }
 
     #[cfg(test)]
@@ -149,7 +157,7 @@ impl<R: Row> Encode for R {
 /// # Errors
 /// [`StateError`] if it does not decode.
 pub fn decode_row<R: Row>(value: &[u8]) -> Result<R, StateError> {
-    encoding::decode(value).map_err(|error| undecodable(R::TABLE, &error))
+    record::decode(value).map_err(|error| undecodable(R::TABLE, &error))
 }
 
 pub(super) fn read<R: Row>(rows: &dyn Rows, key: &[u8]) -> Result<Option<R>, StateError> {
@@ -203,6 +211,6 @@ fn missing(table: Table, key: &[u8]) -> StateError {
     StateError(format!("table {table:?} has no row {key}, which another row refers to").into())
 }
 
-fn undecodable(table: Table, error: &encoding::FormatError) -> StateError {
+fn undecodable(table: Table, error: &strongroom_rows::encoding::FormatError) -> StateError {
     StateError(format!("a record in the table {table:?} cannot be read: {error}").into())
 }

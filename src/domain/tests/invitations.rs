@@ -9,12 +9,12 @@ use crate::access::credentials::invitations::{
     INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, KnownAuthority, NodeKeyRecord,
     ProfileRecord, Seat,
 };
+use crate::access::credentials::source::Credential;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::cluster::KeyringRecord;
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::filing::{Correction, Filing};
 use crate::command::{Action, AdmitNode, BackupAction, Command, RemoveNode, Reply};
-use crate::latest::Event;
 use crate::state::RowsExt as _;
 use crate::testing::{TestReplica, command, day, escrow, identity, keyring, node, reveal};
 
@@ -112,7 +112,7 @@ impl Cluster {
         nodes.iter().filter_map(|node| Some((node.id, key(node)?[0]))).collect()
     }
 
-    fn events(&self) -> Vec<Event> {
+    fn events(&self) -> Vec<AuditEvent> {
         let records: Vec<AuditRecord> = self.replica.state.rows(&[], None, 100).unwrap();
         records.into_iter().map(|record| record.event).collect()
     }
@@ -130,9 +130,7 @@ fn a_token_makes_one_profile_and_one_record_however_often_it_is_sent() {
     assert_eq!(cluster.profiles(), [("hanna".to_owned(), vec![Role::Helpdesk, Role::Auditor])]);
     let used =
         AuditEvent::InvitationUsed { invitation: id(1), invitee, invited_by: officer("ann"), node: None };
-    assert!(
-        matches!(&cluster.events()[before..], [Event::Released(AuditEvent::Invited { .. }), last] if *last == used.into())
-    );
+    assert!(matches!(&cluster.events()[before..], [AuditEvent::Invited { .. }, last] if *last == used));
 
     // Another token changes the roles of a profile, and never its name.
     cluster.invite(officer("ann"), 2, person("bob", &[Role::Officer])).unwrap();
@@ -309,7 +307,7 @@ fn a_revoked_profile_gets_no_key_from_a_node_that_has_not_heard_of_it() {
     let ask = |cluster: &mut Cluster, request| {
         let asked = command(request, Role::HelpdeskAdvanced, reveal());
         cluster.replica.again(&Command {
-            source: asked.source.clone().with(crate::latest::Credential::Profile(DeviceId::of(&[7; 32]))),
+            source: asked.source.clone().with(Credential::Profile(DeviceId::of(&[7; 32]))),
             ..asked
         })
     };
@@ -426,5 +424,5 @@ fn only_a_member_gives_the_cluster_a_ca_and_only_in_the_next_keyring() {
     cluster.send(member(), adopt(3)).unwrap_err();
     cluster.send(member(), adopt(2)).unwrap();
     assert_eq!(cluster.replica.state.all::<KeyringRecord>().unwrap(), [keyring(2)]);
-    assert_eq!(cluster.events().pop(), Some(AuditEvent::AuthorityAdopted.into()));
+    assert_eq!(cluster.events().pop(), Some(AuditEvent::AuthorityAdopted));
 }

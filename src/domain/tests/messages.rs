@@ -4,7 +4,7 @@ use strongroom_values::ids::{Invalid, RequestId, Timestamp, UserName};
 use strongroom_values::json;
 use strongroom_values::refusal::Refusal;
 
-use crate::latest::Denial;
+use crate::access::records::denial::Denial;
 use crate::machines::reported::Code;
 
 #[test]

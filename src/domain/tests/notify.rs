@@ -9,7 +9,6 @@ use crate::audit::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord,
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::{Action, NoteSignIn, Reply};
 use crate::reports::lookup;
-use crate::state::growth::Grown;
 use crate::testing::{TestReplica, command, day};
 
 fn register(name: &str) -> Action {
@@ -94,7 +93,7 @@ fn sign_ins_cannot_flood_the_trail_and_a_retry_leaves_one_record() {
     replica.apply_at(Role::Auditor, day(1), sign_in());
     let records = AuditRecord::after(&replica.state, before + SIGN_INS_PER_HOUR_MAX - 1, 100).unwrap();
     let counts = records.iter().filter_map(|record| match record.event {
-        Grown::Released(AuditEvent::SignedIn { over_limit, .. }) => Some(over_limit),
+        AuditEvent::SignedIn { over_limit, .. } => Some(over_limit),
         _ => None,
     });
     assert_eq!(counts.collect::<Vec<_>>(), [0, 1, 10, 100, 150]);
@@ -114,9 +113,6 @@ fn the_record_of_a_sign_in_names_its_way() {
         let (roles, at, before) = (vec![Role::Auditor], Timestamp(1), replica.newest_record());
         replica.apply(Role::Auditor, Action::NoteSignIn(NoteSignIn { way, roles: roles.clone(), at }));
         let event = AuditRecord::after(&replica.state, before, 1).unwrap().remove(0).event;
-        assert_eq!(
-            event,
-            Grown::Released(AuditEvent::SignedIn { way, roles, signed_in_at: at, over_limit: 0 })
-        );
+        assert_eq!(event, AuditEvent::SignedIn { way, roles, signed_in_at: at, over_limit: 0 });
     }
 }

@@ -14,7 +14,6 @@ use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::{Action, BackupAction, Command, Reply};
 use crate::reports::lookup;
 use crate::state::StateExt as _;
-use crate::state::growth::Grown;
 use crate::state::rows::number_key;
 use crate::testing::{TestReplica, command, day, keyring, node, reveal};
 
@@ -72,7 +71,7 @@ fn only_records_older_than_the_period_expire_and_the_rest_verifies() {
     assert_eq!((stored[0].sequence, replica.expiry().last), (4, third));
     assert!(matches!(
         stored.last().unwrap().event,
-        Grown::Released(AuditEvent::AuditExpired { last_seq: 3, audit_days: 30, .. })
+        AuditEvent::AuditExpired { last_seq: 3, audit_days: 30, .. }
     ));
     assert_eq!((replica.follow(), check(third, &stored)), (Ok(()), Ok(3)));
 }

@@ -6,7 +6,6 @@ use strongroom_values::ids::{Role, Timestamp};
 use crate::access::credentials::revocation::*;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::{Action, Reply};
-use crate::state::growth::Grown;
 use crate::testing::TestReplica;
 
 /// A list of three parts. One with a larger number was made earlier, as after a fast clock was corrected.
@@ -49,7 +48,7 @@ fn a_list_is_replaced_only_by_a_newer_one_that_is_complete() {
     assert_eq!(replica.stored_list(), (Some(4), 3));
     let audited =
         replica.state.all::<AuditRecord>().unwrap().into_iter().filter_map(|record| match record.event {
-            Grown::Released(AuditEvent::RevocationListStored { list, .. }) => Some(list),
+            AuditEvent::RevocationListStored { list, .. } => Some(list),
             _ => None,
         });
     assert_eq!(audited.collect::<Vec<_>>(), ["list 2", "list 4"]);

@@ -11,7 +11,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_store::snapshot::{SnapshotFile, SnapshotRows};
 use strongroom_trail::ChainHead;
-use strongroom_upgrade::are_old;
+use strongroom_upgrade::is_of_earlier_release;
 use strongroom_values::ids::KeyId;
 use tempfile::TempDir;
 
@@ -49,13 +49,13 @@ impl BackupContents {
     /// [`BackupError::Damaged`], [`BackupError::Newer`]; others if the file cannot be read.
     pub fn verify(backup: Backup) -> Result<Self, BackupError> {
         let mut rows = SnapshotRows::open(backup.snapshot.clone()).map_err(BackupError::of_snapshot)?;
-        if lookup::feature_level(&rows)? > FeatureLevel::SUPPORTED {
-            return Err(BackupError::Newer);
-        }
         // Only now, because the manifest vouches for the bytes that the earlier release has written.
-        let converted = are_old(&rows)?.then(|| convert(&backup.snapshot)).transpose()?;
+        let converted = is_of_earlier_release(&rows)?.then(|| convert(&backup.snapshot)).transpose()?;
         if let Some((copy, _)) = &converted {
             rows = SnapshotRows::open(copy.clone())?;
+        }
+        if lookup::feature_level(&rows)? > FeatureLevel::SUPPORTED {
+            return Err(BackupError::Newer);
         }
         let cluster: ClusterRecord = rows.required(ONLY_ROW)?;
         if (cluster.id, &cluster.name) != (backup.manifest.cluster, &backup.manifest.node.cluster) {

@@ -1,9 +1,9 @@
 //! Makes the data directory of a new cluster from a backup. A restore and a drill both do this.
 
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::cluster::backup::RestoreCluster;
 use strongroom_domain::command::{Action, BackupAction, Command};
-use strongroom_domain::latest::Source;
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::snapshot::SnapshotFile;
@@ -108,6 +108,6 @@ fn first_command(
         at,
         by: Identity { cluster: contents.cluster.name.clone(), role: Role::Node, name: id.to_string() },
         source: Source::new(id, ""),
-        action: Action::Backup(begin(restore.into())).into(),
+        action: Action::Backup(begin(restore.into())),
     })
 }

@@ -16,7 +16,7 @@ use strongroom_domain::cluster::backup::BackupRecord;
 use strongroom_domain::command::{Action, BackupAction};
 use strongroom_domain::salvage::LastEnding;
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};
 use strongroom_protocol::signed::Manifest;
 use strongroom_util::error::chain;

@@ -15,12 +15,13 @@ use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{LostChange, of_unapplied};
 use strongroom_domain::state::{Row, StateError, decode_row};
+use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::files::{create_dir, entries, remove_durably, unless_gone, write_durably};
+use strongroom_store::format::{self, record};
 use strongroom_store::log::Log;
-use strongroom_store::state_store::StateStore;
 use strongroom_store::transaction::Transaction;
-use strongroom_store::{StoreError, format};
+use strongroom_store::view::View;
 use strongroom_upgrade::{Replay, converted};
 use strongroom_values::ids::LogPosition;
 use strongroom_values::sealed::sealed_bytes;
@@ -49,18 +50,25 @@ pub struct CutOff {
 impl CutOff {
     /// The folder of `directory`.
     pub fn of(directory: &DataDir) -> Self {
-        Self { path: directory.path().join("cut-off") }
+        Self { path: directory.cut_off() }
     }
 
-    /// Keeps the keys and changes of the entries of `log` from the index `from` on. Durable when this returns. Blocks.
+    /// Keeps the keys and changes of the entries of `log` from the index `from` on. `view` is the [loaded](strongroom_upgrade::loaded)
+    /// state that the log continues, if that can be read. Durable when this returns. Blocks.
     ///
     /// # Errors
     /// [`StoreError::Log`], [`StoreError::Io`]: the entries must stay in the log.
-    pub fn keep(&self, log: &Log, state_store: &StateStore, from: u64) -> Result<(), StoreError> {
+    pub fn keep(&self, log: &Log, view: Result<View, StoreError>, from: u64) -> Result<(), StoreError> {
         if log.state().map_err(StoreError::Log)?.last.is_none_or(|last| last.index < from) {
             return Ok(());
         }
-        match changes_from(log, state_store, from) {
+        // The cluster may drop the data key before the keys are returned. If the state is unreadable, the
+        // cluster's later keyring has to do.
+        let keyring = view.as_ref().ok().and_then(|view| lookup::keyring(view).ok()?);
+        // Entries before `from` that are not applied yet may hold a newer keyring.
+        let mut next =
+            view.as_ref().map_or(from, |view| view.position().map_or(0, |at| at.index + 1).min(from));
+        match view.map_err(StateError::from).and_then(|view| changes_from(log, &view, from)) {
             Ok(Some((position, changes))) => {
                 for part in changes.chunks(FILE_CHANGES) {
                     let encoded: Vec<Vec<u8>> = part.iter().map(LostChange::to_bytes).collect();
@@ -75,11 +83,6 @@ impl CutOff {
                  recovery keys among them. Check the node's disk"
             ),
         }
-        // Entries before `from` that are not applied yet may hold a newer keyring.
-        let mut next = state_store.applied().position.map_or(0, |applied| applied.index + 1).min(from);
-        // The cluster may drop the data key before the keys are returned. If the state is unreadable, the
-        // cluster's later keyring has to do.
-        let keyring = state_store.view().ok().and_then(|view| lookup::keyring(&view).ok()?);
         let mut found = Unapplied { keyrings: keyring.into_iter().collect(), keys: Vec::new() };
         loop {
             let records = log.read_blocking(next, u64::MAX, READ_BYTES).map_err(StoreError::Log)?;
@@ -108,7 +111,7 @@ impl CutOff {
             };
             let (keys, behind) = rest.split_at(rest.iter().take_while(has_space).count());
             let content =
-                format::encode(&Unapplied { keyrings: found.keyrings.clone(), keys: keys.to_vec() });
+                record::encode(&Unapplied { keyrings: found.keyrings.clone(), keys: keys.to_vec() });
             self.write_file(position, &content, KEYS)?;
             rest = behind;
         }
@@ -165,7 +168,7 @@ impl CutOff {
         let content = fs::read(file).map_err(StoreError::io("reading", file))?;
         let decode = || -> Result<_, Box<dyn Error + Send + Sync>> {
             if !file.to_string_lossy().ends_with(CHANGES) {
-                return Ok((format::decode(&content)?, Vec::new()));
+                return Ok((strongroom_upgrade::cut_off_keys(&content)?, Vec::new()));
             }
             let encoded: Vec<Vec<u8>> = format::decode(&content)?;
             let changes = encoded.iter().map(|change| LostChange::from_bytes(change));
@@ -185,12 +188,11 @@ impl CutOff {
 /// The position of the first entry from the index `from` on, and the changes that these entries would make.
 fn changes_from(
     log: &Log,
-    state_store: &StateStore,
+    view: &View,
     from: u64,
 ) -> Result<Option<(LogPosition, Vec<LostChange>)>, StateError> {
-    let view = state_store.view()?;
     let next = view.position().map_or(0, |applied| applied.index + 1);
-    let (mut replay, mut trial, mut first) = (Replay::behind(&view), converted(&view)?, None);
+    let (mut replay, mut trial, mut first) = (Replay::behind(view), converted(view)?, None);
     for entry in log.entries(next, u64::MAX, READ_BYTES) {
         let (position, record) = entry.map_err(StoreError::Log)?;
         if position.index >= from && first.is_none() {

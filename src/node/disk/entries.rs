@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use strongroom_domain::apply::unapplied::{EntryRows, Unapplied};
 use strongroom_domain::state::{Row, Table};
-use strongroom_store::format::{self, Payload};
+use strongroom_store::format::Payload;
 use strongroom_store::remains::search_entry;
-use strongroom_upgrade::OldEntry;
+use strongroom_upgrade::{OldEntry, decode_row};
 use strongroom_values::ids::LogPosition;
 
 /// Adds the keys and the keyring of an entry to `found`.
@@ -42,5 +42,5 @@ fn take(rows: &mut EntryRows, key: &[u8], value: &[u8]) -> bool {
 /// The row, if it is one of this table. The key of a recovery key's row may be damaged: its sealing vouches for its id.
 pub(super) fn decoded<R: Row>(key: &[u8], value: &[u8]) -> Option<R> {
     let (_, key) = key.split_first().filter(|(table, _)| **table == R::TABLE as u8)?;
-    format::decode::<R>(value).ok().filter(|row| R::TABLE == Table::Key || row.key() == key)
+    decode_row::<R>(value).ok().filter(|row| R::TABLE == Table::Key || row.key() == key)
 }

@@ -11,22 +11,23 @@ use std::iter::Peekable;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use strongroom_domain::compliance::CompliancePolicyRecord;
+use strongroom_domain::compliance::agent_record::AgentRecord;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
-use strongroom_domain::latest::AgentRecord;
 use strongroom_domain::machines::reported::ComplianceChange;
 use strongroom_domain::machines::reported::history::AROUND_MAX;
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::{Bundle, without_secrets};
-use strongroom_domain::state::growth::{AddedRow as _, Hosted};
+use strongroom_domain::state::keyed::Keyed;
 use strongroom_domain::state::{StateError, Table};
 use strongroom_values::ids::Timestamp;
 
+use strongroom_store::StoreError;
 use strongroom_store::export::RowSink;
+use strongroom_store::format::record;
 use strongroom_store::spool::sort::{Sorted, Sorter};
 use strongroom_store::spool::{Spool, SpoolFile, SpoolReader, SpoolRecord, SpoolWriter};
-use strongroom_store::{StoreError, format};
 
 /// The tables for a [`MachineSink`] that reports on a time in the past.
 pub const TABLES_WITH_CHANGES: &[Table] = &[
@@ -40,8 +41,7 @@ pub const TABLES_WITH_CHANGES: &[Table] = &[
     Table::LastContact,
     Table::Compliance,
     Table::Exemption,
-    // It also has the added rows.
-    Table::Review,
+    Table::Agent,
     Table::ComplianceChange,
 ];
 /// The tables for a report on the present: all but the changes, which come last.
@@ -80,13 +80,11 @@ impl RowSink for MachineSink {
             Table::Access => self.access.write(key, value)?,
             Table::Compliance => self.compliance.write(key, value)?,
             Table::Exemption => self.exemptions.write(key, value)?,
-            Table::Review => {
-                AgentRecord::key_in(number, key).map(|key| self.agents.write(key, value)).transpose()?;
-            }
+            Table::Agent => self.agents.write(key, value)?,
             Table::ComplianceChange => self.changes.take(key, value)?,
             Table::Key => {
                 let record: KeyRecord = decoded(table, value)?;
-                self.keys.write(key, &format::encode(&without_secrets(record)))?;
+                self.keys.write(key, &record::encode(&without_secrets(record)))?;
             }
             Table::KeyHistory => self.histories.write(key, value)?,
             _ => return Err(unexpected()),
@@ -222,7 +220,7 @@ fn by_machine(spool: Spool, keys: &SpoolFile, histories: &SpoolFile) -> Result<S
         let mut place = MachineKey::prefix(&key.machine);
         place.extend_from_slice(&id);
         let known = (key, history.unwrap_or(none));
-        sorter.push(&place, &format::encode(&known))?;
+        sorter.push(&place, &record::encode(&known))?;
     }
     sorter.finish()
 }
@@ -250,7 +248,7 @@ impl Bundles {
         let access = one(&mut self.access, Table::Access, id)?;
         let compliance = one(&mut self.compliance, Table::Compliance, id)?;
         let exemption = one(&mut self.exemptions, Table::Exemption, id)?;
-        let agent = one(&mut self.agents, Table::Review, id)?.map(Hosted::into_row);
+        let agent = one(&mut self.agents, Table::Agent, id)?.map(|keyed: Keyed<AgentRecord>| keyed.row);
         let mut keys = Vec::new();
         while let Some(value) = taken(&mut self.keys, &prefix, is_of_machine)? {
             let (key, history) = decoded(Table::Key, &value)?;
@@ -300,7 +298,7 @@ fn taken(
 }
 
 fn decoded<T: DeserializeOwned>(table: Table, value: &[u8]) -> Result<T, StoreError> {
-    format::decode(value)
+    record::decode(value)
         .map_err(|error| unreadable(format!("a record in the table {table:?} is damaged: {error}")))
 }
 

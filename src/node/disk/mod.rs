@@ -24,6 +24,7 @@ use std::sync::Arc;
 use strongroom_replication::storage::{Keeper, Storage, StorageOptions};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
+use strongroom_upgrade::loaded;
 
 use self::cut_off::CutOff;
 
@@ -33,7 +34,11 @@ use self::cut_off::CutOff;
 /// As [`strongroom_upgrade::convert`].
 pub async fn convert(data: &mut DataDir, options: &StorageOptions) -> Result<(), StoreError> {
     let keeper = keeper(data);
-    strongroom_upgrade::convert(data, options, &keeper).await
+    strongroom_upgrade::convert(data, options, &keeper, |data| {
+        let cut_off = CutOff::of(data);
+        Box::new(move |log, view, from| cut_off.keep(log, Ok(view), from))
+    })
+    .await
 }
 
 /// Opens the log and the state in `data`, which must be [converted](convert).
@@ -45,9 +50,11 @@ pub async fn open(data: &DataDir, options: StorageOptions) -> Result<Storage, St
 }
 
 fn keeper(data: &DataDir) -> Keeper {
-    let cut_off = CutOff::of(data);
+    let (cut_off, scratch) = (CutOff::of(data), data.path().to_owned());
     Keeper {
         has_more: replaced::has_more,
-        before_cut: Arc::new(move |log, state, from| cut_off.keep(log, state, from)),
+        before_cut: Arc::new(move |log, state, from| {
+            cut_off.keep(log, state.view().and_then(|view| loaded(&view, &scratch)), from)
+        }),
     }
 }

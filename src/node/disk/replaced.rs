@@ -8,24 +8,26 @@ use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::salvage::is_ending;
 use strongroom_domain::state::Table;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};
+use strongroom_store::StoreError;
 use strongroom_store::replaced::StoredRows;
-use strongroom_store::{StoreError, format};
+use strongroom_upgrade::{comparable_upto, decode_row};
 
 /// The node's [`HasMore`](strongroom_store::replaced::HasMore).
 pub(super) fn has_more(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
+    let upto = comparable_upto(old, new, upto)?;
     Ok(has_more_keys(old, new, upto)? || has_more_changes(old, new, upto)?)
 }
 
 /// Whether `old` has a key of an entry up to `upto` that `new` lacks, or holds with another secret.
 fn has_more_keys(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
-    let secret = |value: &[u8]| format::decode::<KeyRecord>(value).map(|key| key.fingerprint);
+    let secret = |value: &[u8]| decode_row::<KeyRecord>(value).map(|key| key.fingerprint);
     let mut kept = new.table(Table::Key as u8).peekable();
     for row in old.table(Table::Key as u8) {
         let (id, key) = row?;
         while kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other < id)).is_some() {}
         match kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other == id)) {
             Some(Ok((_, same))) if same == key || secret(&same).ok() == secret(&key).ok() => {}
-            _ if format::decode::<KeyRecord>(&key).is_ok_and(|key| key.position.index > upto) => {}
+            _ if decode_row::<KeyRecord>(&key).is_ok_and(|key| key.position.index > upto) => {}
             _ => return Ok(true),
         }
     }
@@ -35,7 +37,7 @@ fn has_more_keys(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Resul
 /// Whether `old` has audited an enrolment or the end of a right in an entry up to `upto`, and `new` has not.
 fn has_more_changes(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
     let Some(heads) = old.get(Table::Heads as u8, ONLY_ROW)? else { return Ok(false) };
-    let last = format::decode::<Heads>(&heads).map_or(0, |heads| heads.audit.sequence);
+    let last = decode_row::<Heads>(&heads).map_or(0, |heads| heads.audit.sequence);
     for sequence in (1..=last).rev() {
         let (table, key) = (Table::Audit as u8, number_key(sequence));
         // Each record covers those before it.
@@ -45,7 +47,7 @@ fn has_more_changes(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Re
         else {
             break;
         };
-        let Ok(AuditRecord { position, event, .. }) = format::decode(&record) else { continue };
+        let Ok(AuditRecord { position, event, .. }) = decode_row(&record) else { continue };
         if position.index <= upto && (is_ending(&event) || event.kind() == EventKind::Enrolment) {
             return Ok(true);
         }

@@ -5,7 +5,7 @@ use crate::raft::leader::PROPOSE_TIMEOUT;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt};
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::MemberProgress;
 use strongroom_protocol::proto::peer::peer_service_server::PeerService;
@@ -176,7 +176,7 @@ impl PeerService for Service {
         }
         let change =
             wire::membership_change(&request.change.unwrap_or_default()).map_err(ServiceError::from)?;
-        let source = Source { node: request.source_node, address: request.source_address }.parsed();
+        let source = RecordedSource { node: request.source_node, address: request.source_address }.parsed();
         let caller = Caller::checked(request.by.parse().map_err(ServiceError::from)?, source);
         Ok(streamed(self.change_membership_here(change, caller)))
     }

@@ -27,10 +27,7 @@ pub(super) fn messages(
     let is_wanted = settings.events.iter().any(|event| event == EVERY_EVENT || message.is_about(event));
     let is_for_users = !settings.user_domains.is_empty()
         && facts.outcome == AuditOutcome::Allowed
-        && matches!(
-            record.event.released(),
-            Some(AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. })
-        );
+        && matches!(record.event, AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. });
     let needs_machine = is_for_users || (is_wanted && !settings.groups.is_empty());
     let machine = if needs_machine { machine_of(rows, &facts, record.at)? } else { None };
     if !is_in_groups(rows, policy, &settings.groups, machine.as_ref())? {

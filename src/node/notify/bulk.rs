@@ -12,7 +12,6 @@ use strongroom_domain::access::disclosure::wave::Wave;
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::compliance::ExemptionRuling;
-use strongroom_domain::latest::{AddedEvent, Event};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_values::ids::{RequestId, Timestamp};
 use strongroom_values::key_state::KeyState;
@@ -58,20 +57,17 @@ enum Subjects {
 impl Bulk {
     /// The action that `record` may be a part of. `None` for records that always get their own message at once.
     pub fn of(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<Self>, StateError> {
-        let described = match &record.event {
-            Event::Added(event) => added_action(event),
-            Event::Released(event) => match request_for_many_keys(rows, record)? {
-                Some(request) if matches!(event, AuditEvent::ApprovalUsed { .. }) => {
-                    Some(("used an approval for", request.to_string()))
-                }
-                Some(request) => Some(("revealed the recovery keys of", request.to_string())),
-                None => action(event),
-            },
+        let described = match request_for_many_keys(rows, record)? {
+            Some(request) if matches!(record.event, AuditEvent::ApprovalUsed { .. }) => {
+                Some(("used an approval for", request.to_string()))
+            }
+            Some(request) => Some(("revealed the recovery keys of", request.to_string())),
+            None => action(&record.event),
         };
         let facts = record.event.facts();
         let actor = facts.actor.unwrap_or(&record.by);
-        let user = match record.event.released() {
-            Some(AuditEvent::UserAdded { user, .. } | AuditEvent::UserRemoved { user, .. }) => Some(user),
+        let user = match &record.event {
+            AuditEvent::UserAdded { user, .. } | AuditEvent::UserRemoved { user, .. } => Some(user),
             _ => None,
         };
         Ok(described.map(|(action, shared)| Self {
@@ -158,13 +154,13 @@ impl Bulk {
 }
 
 impl Subjects {
-    fn of(event: &Event) -> Self {
+    fn of(event: &AuditEvent) -> Self {
         let facts = event.facts();
         match (event, facts.machine, facts.user) {
-            (Event::Added(AddedEvent::UsersImported { machines, .. }), ..) => {
+            (AuditEvent::UsersImported { machines, .. }, ..) => {
                 Self::Computers(machines.iter().map(|listed| listed.machine.to_string()).collect())
             }
-            (Event::Released(AuditEvent::PeopleImported { people }), ..) => {
+            (AuditEvent::PeopleImported { people }, ..) => {
                 Self::People(people.iter().filter_map(|names| Some(names.first()?.to_string())).collect())
             }
             (_, Some(machine), _) => Self::Computers(BTreeSet::from([machine.to_string()])),
@@ -234,6 +230,11 @@ fn action(event: &AuditEvent) -> Option<(&'static str, String)> {
         PeopleImported { .. } => "imported the names of",
         PersonReleased { .. } => "offboarded",
         PersonForgotten { .. } => "erased",
+        UsersImported { .. } => "imported the users of",
+        AccountSwitched { is_enabled: true, .. } => "enabled the account of",
+        AccountSwitched { .. } => "disabled the account of",
+        ChangeSalvaged { machine: Some(_), .. } => "salvaged changes to",
+        RequestDecided { kind, granted: true, .. } if has_growing_list(kind) => "approved a change to",
         _ => return None,
     };
     let shared = match event {
@@ -244,25 +245,14 @@ fn action(event: &AuditEvent) -> Option<(&'static str, String)> {
         KeyStateChanged { reason, .. } | MachineLost { reason, .. } | MachineRetired { reason, .. } => {
             reason.clone()
         }
+        UsersImported { import, .. } => format!("{import:?}"),
+        ChangeSalvaged { kind, .. } => kind.clone(),
+        // An approver who runs the requester's command for the same list leaves one decision for each computer. The
+        // last 32 bits of the ID are a revision number.
+        RequestDecided { request, .. } => (request.0.as_u128() >> u32::BITS).to_string(),
         _ => String::new(),
     };
     Some((action, shared))
-}
-
-/// As [`action`], for the events of later releases.
-fn added_action(event: &AddedEvent) -> Option<(&'static str, String)> {
-    Some(match event {
-        AddedEvent::UsersImported { import, .. } => ("imported the users of", format!("{import:?}")),
-        AddedEvent::AccountSwitched { is_enabled: true, .. } => ("enabled the account of", String::new()),
-        AddedEvent::AccountSwitched { .. } => ("disabled the account of", String::new()),
-        AddedEvent::ChangeSalvaged { kind, machine: Some(_), .. } => ("salvaged changes to", kind.clone()),
-        // An approver who runs the requester's command for the same list leaves one decision for each computer. The
-        // last 32 bits of the ID are a revision number.
-        AddedEvent::RequestDecided { request, kind, granted: true, .. } if has_growing_list(kind) => {
-            ("approved a change to", (request.0.as_u128() >> u32::BITS).to_string())
-        }
-        _ => return None,
-    })
 }
 
 /// Whether computers are added to a request of this `kind` one by one, after its audit record was written.
@@ -273,16 +263,16 @@ pub(super) fn has_growing_list(kind: &str) -> bool {
 
 /// The request for many keys under which `record` reveals a key or uses an approval. `None` for any other reveal.
 fn request_for_many_keys(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<RequestId>, StateError> {
-    let approval = match record.event.released() {
-        Some(AuditEvent::RevealReconciled { reveal, .. }) if reveal.is_one_of_many() => {
+    let approval = match &record.event {
+        AuditEvent::RevealReconciled { reveal, .. } if reveal.is_one_of_many() => {
             return Ok(reveal.approval);
         }
-        Some(AuditEvent::ApprovalUsed { approval, .. }) => *approval,
-        Some(AuditEvent::Reveal { key_id, user: None, denied: None, .. }) => {
+        AuditEvent::ApprovalUsed { approval, .. } => *approval,
+        AuditEvent::Reveal { key_id, user: None, denied: None, .. } => {
             // The approval of a reveal is in the record just before it.
             let before = AuditRecord::after(rows, record.sequence.saturating_sub(2), 1)?.pop();
-            match before.as_ref().and_then(|before| before.event.released()) {
-                Some(AuditEvent::ApprovalUsed { approval, key_id: used, .. }) if used == key_id => *approval,
+            match before.map(|before| before.event) {
+                Some(AuditEvent::ApprovalUsed { approval, key_id: used, .. }) if used == *key_id => approval,
                 _ => return Ok(None),
             }
         }

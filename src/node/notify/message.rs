@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::compliance::ExemptionRuling;
-use strongroom_domain::latest::{AddedEvent, Event, RecoveryCause};
+use strongroom_domain::compliance::agent_record::RecoveryCause;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
@@ -84,25 +84,24 @@ impl Message {
         let is_denied = facts.outcome == AuditOutcome::Denied;
         let is_request = matches!(
             record.event,
-            Event::Released(AuditEvent::ApprovalAsked { .. } | AuditEvent::ExemptionRequested { .. })
-                | Event::Added(AddedEvent::RequestMade { .. })
+            AuditEvent::ApprovalAsked { .. }
+                | AuditEvent::ExemptionRequested { .. }
+                | AuditEvent::RequestMade { .. }
         );
-        let page = match record.event.released() {
+        let page = match &record.event {
             _ if is_request => Some(("Approve or deny the request", "/approvals")),
-            Some(AuditEvent::ExemptionDecided { .. }) => Some(("Open the exemptions", "/exemptions")),
-            Some(AuditEvent::MachineLost { .. }) => {
-                Some(("Open the lost computers", "/computers?condition=lost"))
-            }
-            Some(AuditEvent::MachineRetired { .. }) => {
+            AuditEvent::ExemptionDecided { .. } => Some(("Open the exemptions", "/exemptions")),
+            AuditEvent::MachineLost { .. } => Some(("Open the lost computers", "/computers?condition=lost")),
+            AuditEvent::MachineRetired { .. } => {
                 Some(("Open the retired computers", "/computers?condition=retired"))
             }
-            Some(AuditEvent::RotationRequested { .. }) => {
+            AuditEvent::RotationRequested { .. } => {
                 Some(("Open the computers that must rotate keys", "/computers?condition=rotation-due"))
             }
             _ => None,
         };
         let list = match &record.event {
-            Event::Added(AddedEvent::RequestMade { request, kind, .. }) => {
+            AuditEvent::RequestMade { request, kind, .. } => {
                 Some(RequestList { request: *request, is_growing: bulk::has_growing_list(kind) })
             }
             _ => None,
@@ -133,7 +132,7 @@ impl Message {
         policy: &Policy,
         record: &AuditRecord,
     ) -> Result<(), StateError> {
-        if let Some(AuditEvent::ApprovalAsked { approval, .. }) = record.event.released()
+        if let AuditEvent::ApprovalAsked { approval, .. } = &record.event
             && let Some(request) = lookup::approval(rows, *approval)?
             && let Some(why) = ApprovalCause::sentence(&ApprovalCause::of(rows, policy, &request, false))
         {
@@ -257,8 +256,8 @@ fn headline(event: &str, is_denied: bool, details: &Value) -> String {
 }
 
 /// What has happened, and what an officer can do about it.
-fn advice(event: &Event) -> Option<(&'static str, String)> {
-    let Event::Added(AddedEvent::UnusualRecovery { cause, group, .. }) = event else { return None };
+fn advice(event: &AuditEvent) -> Option<(&'static str, String)> {
+    let AuditEvent::UnusualRecovery { cause, group, .. } = event else { return None };
     let cause = match cause {
         RecoveryCause::AfterChange => {
             "the agent changed the drive's encryption settings in the week before the recovery"
@@ -278,10 +277,9 @@ fn advice(event: &Event) -> Option<(&'static str, String)> {
 }
 
 /// The facts of the events of two-person control.
-fn control_facts(event: &Event) -> Vec<(&'static str, String)> {
-    let Event::Added(event) = event else { return Vec::new() };
+fn control_facts(event: &AuditEvent) -> Vec<(&'static str, String)> {
     match event {
-        AddedEvent::RequestMade { request, what, asked_by, .. } => vec![
+        AuditEvent::RequestMade { request, what, asked_by, .. } => vec![
             ("Change", what.clone()),
             ("Asked by", person(asked_by)),
             (
@@ -289,19 +287,19 @@ fn control_facts(event: &Event) -> Vec<(&'static str, String)> {
                 format!("review the request in the portal, or run: strongroom approval show {request}"),
             ),
         ],
-        AddedEvent::RequestDecided { what, asked_by, machines, .. } => {
+        AuditEvent::RequestDecided { what, asked_by, machines, .. } => {
             let mut facts = vec![("Change", what.clone()), ("Asked by", person(asked_by))];
             facts.extend((*machines > 0).then(|| ("Computers", machines.to_string())));
             facts
         }
-        AddedEvent::ControlSwitched { is_on: false } => {
+        AuditEvent::ControlSwitched { is_on: false } => {
             vec![(
                 "Next step",
                 "if this was not planned, switch it on again with: strongroom approval require on".to_owned(),
             )]
         }
-        AddedEvent::UsersImported { machines, .. } => vec![("Computers", machines.len().to_string())],
-        AddedEvent::BlockLifted { name } => vec![("Person", name.clone())],
+        AuditEvent::UsersImported { machines, .. } => vec![("Computers", machines.len().to_string())],
+        AuditEvent::BlockLifted { name } => vec![("Person", name.clone())],
         _ => Vec::new(),
     }
 }
@@ -319,8 +317,8 @@ fn time(at: Timestamp) -> String {
 }
 
 /// When the exemption that `event` requests or approves expires.
-fn exemption_end(event: &Event) -> Option<String> {
-    match event.released()? {
+fn exemption_end(event: &AuditEvent) -> Option<String> {
+    match event {
         AuditEvent::ExemptionRequested { until, .. }
         | AuditEvent::ExemptionDecided { decision: ExemptionRuling::Grant { until }, .. } => {
             Some(until.map_or_else(|| "never".to_owned(), time))

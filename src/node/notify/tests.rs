@@ -7,7 +7,6 @@ use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
 use strongroom_domain::audit::notify::NotifyAction;
 use strongroom_domain::audit::{AuditEvent, AuditRecord, line};
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::Event;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::testing::{TestReplica, day};
@@ -27,10 +26,9 @@ fn records() -> impl Iterator<Item = AuditRecord> {
 }
 
 fn hostile() -> Message {
-    let mut record = records()
-        .find(|record| matches!(record.event, Event::Released(AuditEvent::ApprovalAsked { .. })))
-        .expect("one");
-    if let Event::Released(AuditEvent::ApprovalAsked { reason, .. }) = &mut record.event {
+    let mut record =
+        records().find(|record| matches!(record.event, AuditEvent::ApprovalAsked { .. })).expect("one");
+    if let AuditEvent::ApprovalAsked { reason, .. } = &mut record.event {
         HOSTILE.clone_into(reason);
     }
     Message { mailbox: Some("desk@corp.example".to_owned()), ..Message::of(&record) }
@@ -78,14 +76,15 @@ fn in_a_chat_text_of_users_is_only_where_nothing_is_formatted() {
 
 #[test]
 fn the_message_about_an_unusual_recovery_names_the_next_step() {
-    use strongroom_domain::latest::{AddedEvent, RecoveryCause};
+    use strongroom_domain::audit::AuditEvent;
+    use strongroom_domain::compliance::agent_record::RecoveryCause;
 
-    let event = Event::Added(AddedEvent::UnusualRecovery {
+    let event = AuditEvent::UnusualRecovery {
         machine: "PC-7".parse().unwrap(),
         cause: RecoveryCause::AfterChange,
         recovered_at: strongroom_values::ids::Timestamp(1),
         group: Some("pilot".to_owned()),
-    });
+    };
     let message = Message::of(&AuditRecord { event, ..records().next().unwrap() });
     assert!(
         message.is_about("unusual-recovery")
@@ -99,17 +98,17 @@ fn the_message_about_an_unusual_recovery_names_the_next_step() {
 
 #[test]
 fn approvers_are_told_what_waits_and_that_the_control_is_off() {
-    use strongroom_domain::latest::AddedEvent;
+    use strongroom_domain::audit::AuditEvent;
     use strongroom_domain::testing::identity;
     use strongroom_values::ids::RequestId;
 
-    let text = |event: AddedEvent, name: &str| {
-        let message = Message::of(&AuditRecord { event: Event::Added(event), ..records().next().unwrap() });
+    let text = |event: AuditEvent, name: &str| {
+        let message = Message::of(&AuditRecord { event, ..records().next().unwrap() });
         assert!(message.is_about(name) && strongroom_domain::audit::notify::is_event(name));
         webhook::body(WebhookFormat::Slack, &sender(), &message)
     };
     let request = RequestId(uuid::Uuid::from_u128(7));
-    let made = AddedEvent::RequestMade {
+    let made = AuditEvent::RequestMade {
         request,
         kind: "admit-person".to_owned(),
         what: "admit <eve> as officer".to_owned(),
@@ -121,7 +120,7 @@ fn approvers_are_told_what_waits_and_that_the_control_is_off() {
     {
         assert!(waits.contains(part), "{waits}");
     }
-    let switched = |is_on| text(AddedEvent::ControlSwitched { is_on }, "control-switched");
+    let switched = |is_on| text(AuditEvent::ControlSwitched { is_on }, "control-switched");
     assert!(switched(false).contains("switched off") && switched(false).contains("approval require on"));
     assert!(switched(true).contains("switched on") && !switched(true).contains("/approvals"));
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::disk::journal::JournalError;
-use strongroom_domain::latest::Denial;
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::reports::lookup::LookupError;
 use strongroom_domain::state::StateError;
 use strongroom_protocol::wording;

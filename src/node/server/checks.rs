@@ -14,7 +14,7 @@ use strongroom_directory::address_of;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::access::people::accounts::DirectoryRun;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_protocol::tls::WebCertificate;
 use strongroom_protocol::tls::ca::CRL_FILE;

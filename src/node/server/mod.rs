@@ -29,9 +29,9 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use strongroom_config::{Config, DirectorySettings, NodeLimits, TrustedProxies};
+use strongroom_domain::access::credentials::source::{Credential, Source};
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Initialize, Reply};
-use strongroom_domain::latest::{Credential, Source};
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, WebTls};
 use strongroom_replication::ReplicaOptions;
 use strongroom_store::directory::{DataDir, Owner};
@@ -300,7 +300,7 @@ async fn initialize_node(
         at,
         by: tls.identity(),
         source: Source::new(options.id, "").with(Credential::IssuedByHand),
-        action: Action::Initialize(initialize).into(),
+        action: Action::Initialize(initialize),
     };
     node.membership.form_cluster().await?;
     match node.propose(&command).await?.reply {

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use strongroom_domain::access::credentials::scope::{Members, SCOPED_ROLES};
+use strongroom_domain::access::credentials::source::{Credential, Source};
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::access::people::leavers::{Disabled, FormerHolder, blocks_caller};
 use strongroom_domain::command::{Action, Command};
-use strongroom_domain::latest::{AnyAction, Credential, Source};
 use strongroom_domain::policy::{self, Operation};
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
@@ -39,25 +39,19 @@ impl Caller {
     }
 
     /// The command for `action` in the caller's name, as of now.
-    pub(super) fn command(&self, request: RequestId, action: impl Into<AnyAction>) -> Command {
-        Command {
-            request,
-            at: now(),
-            by: self.identity.clone(),
-            source: self.source.clone(),
-            action: action.into(),
-        }
+    pub(super) fn command(&self, request: RequestId, action: Action) -> Command {
+        Command { request, at: now(), by: self.identity.clone(), source: self.source.clone(), action }
     }
 
     /// As [`Caller::command`], for an action whose repetition apply recognises by its content, such as one on
     /// many records. It needs no request id from the caller.
-    pub(super) fn bulk_command(&self, action: impl Into<AnyAction>) -> Command {
+    pub(super) fn bulk_command(&self, action: Action) -> Command {
         self.command(RequestId(Uuid::new_v4()), action)
     }
 
     /// As [`Caller::command`], for a part of an import. Calls with one trace id are one import, whose rows do not replace
     /// each other's users.
-    pub(super) fn import_command(&self, action: impl Into<AnyAction>) -> Command {
+    pub(super) fn import_command(&self, action: Action) -> Command {
         self.command(current_import(), action)
     }
 }

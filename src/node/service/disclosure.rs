@@ -4,10 +4,10 @@
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
 use strongroom_domain::access::records::assignments::{Assignment, EndCause};
+use strongroom_domain::access::{Cause, ComputerFacts};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::latest::{Cause, ComputerFacts};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};

@@ -5,8 +5,8 @@ use std::time::Duration;
 use strongroom_domain::access::credentials::enrolment::{
     DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
 };
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{

@@ -2,9 +2,9 @@
 //! forwards or replicates it.
 
 use strongroom_domain::access::names::domain_by;
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::command::{Action, Escrow, Escrowed, Reply};
-use strongroom_domain::latest::Denial;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::{

@@ -2,10 +2,10 @@
 //! again. A dry run does the same on a copy of the state.
 
 use strongroom_domain::access::approvals::request::Request;
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::apply::sealed_digest;
 use strongroom_domain::command::filing::{SealedCopy, SealingRequest};
-use strongroom_domain::command::{Command, Reply, ResealedKey};
-use strongroom_domain::latest::{Answer, Denial};
+use strongroom_domain::command::{Answer, Command, Reply, ResealedKey};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_store::transaction::Transaction;

@@ -6,9 +6,9 @@ use strongroom_domain::access::credentials::invitations::{
     ProfileRecord, Seat,
 };
 use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::cluster::NODES_MAX;
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::rows::number_key;

@@ -1,16 +1,18 @@
 //! Serial numbers and further names that come with keys and reports. They are committed first, since they decide which
 //! machine an importer means. A label that says nothing new costs no log entry.
 
+use strongroom_domain::access::Computer;
 use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::names::{domain_by, resolve};
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::access::records::undos::unit_awaits_undo;
+use strongroom_domain::access::records::usage::Usage;
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::{Computer, Denial, Usage};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::cache::Cached;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_store::view::View;
 use strongroom_values::ids::{MachineId, RequestId, Role};

@@ -1,12 +1,14 @@
 //! Import of machines: one message becomes one log entry, and each machine is answered by itself.
 
+use strongroom_domain::access::Computer;
+use strongroom_domain::access::matching::StatedUsers;
 use strongroom_domain::access::names::{NamedMachine, resolve};
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::access::records::life::RetiredBy;
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, ImportOutcome, Reply};
-use strongroom_domain::latest::{Computer, Denial, StatedUsers};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::cache::Cached;

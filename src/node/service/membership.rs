@@ -114,7 +114,7 @@ impl Service {
             change: Some(change.clone()),
             by: caller.identity.to_string(),
             source_node: caller.source.node,
-            source_address: caller.source.to_released().address,
+            source_address: caller.source.recorded().address,
         };
         let asked = client.change_membership(request).await;
         let mut steps = match asked {

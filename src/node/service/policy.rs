@@ -3,7 +3,6 @@
 use strongroom_domain::access::approvals::reveal::{Approval, DecideApproval};
 use strongroom_domain::audit::journal::{DegradedDecision, JournalEvent};
 use strongroom_domain::command::{Action, Command, Reply, SetPolicy};
-use strongroom_domain::latest;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
@@ -30,9 +29,9 @@ impl Service {
         let members = self.authorize_within(caller, Operation::ShowPolicy)?;
         let freshness = self.fresh(request.consistency).await?;
         let record = lookup::policy_record(&self.node.view()?)?;
-        let mut policy = latest::Policy::stored(record.as_ref().map_or("{}", |record| &record.policy))?;
+        let mut policy = Policy::stored(record.as_ref().map_or("{}", |record| &record.policy))?;
         members.scope().hide_others(&mut policy);
-        policy.added.desk_groups.retain(|name, _| members.scope().covers(name));
+        policy.desk_groups.retain(|name, _| members.scope().covers(name));
         Ok(ShowPolicyResponse {
             version: record.as_ref().map_or(0, |record| record.version),
             // Written from the parsed policy, so that settings which are newer than the record are listed
@@ -52,7 +51,7 @@ impl Service {
     ) -> Result<SetPolicyResponse, ServiceError> {
         self.authorize(caller, Operation::SetPolicy)?;
         let SetPolicyRequest { request_id, policy, replaces } = request;
-        let policy = latest::Policy::from_json(&policy)?;
+        let policy = Policy::from_json(&policy)?;
         let action = Action::SetPolicy(SetPolicy { policy: policy.to_json(), replaces });
         let command = caller.command(wire::request_id(&request_id)?, action);
         match self.commit(&command).await?.reply {
@@ -185,6 +184,7 @@ fn approval(
         expires_at,
         granted_by,
         asked_again: _,
+        overruled: _,
     } = approval;
     Ok(proto::Approval {
         id: id.to_string(),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::apply::SOURCE_ADDRESS_MAX_BYTES;
 use strongroom_domain::cluster::KeyringRecord;
@@ -27,7 +27,7 @@ use strongroom_protocol::proto::peer::{DescribeRequest, RelayRequest, RelayRespo
 use strongroom_protocol::proto::{
     FindRequest, FindResponse, RecoverRequest, RecoverResponse, SearchRequest, SearchResponse,
 };
-use strongroom_store::format;
+use strongroom_store::format::record;
 use strongroom_values::ids::{Identity, Invalid, KeyId, NodeId, UserName};
 use strongroom_values::typed::lower;
 use tokio::sync::Mutex;
@@ -132,7 +132,7 @@ impl Service {
     }
 
     async fn relay(&self, node: NodeId, caller: &Caller, question: Question) -> Option<Answer> {
-        let (by, source_address) = (caller.identity.to_string(), caller.source.to_released().address);
+        let (by, source_address) = (caller.identity.to_string(), caller.source.recorded().address);
         let (request, mut client) =
             (RelayRequest { by, source_address, question: Some(question) }, self.node.member_client(node)?);
         match timeout(RELAY_TIMEOUT, client.relay(request)).await.ok()? {
@@ -156,8 +156,8 @@ impl Service {
         revealed: RelayedKey,
         wants_package: bool,
     ) -> Result<RecoverResponse, ServiceError> {
-        let key: KeyRecord = format::decode(&revealed.key).map_err(NodeError::from)?;
-        let record: KeyringRecord = format::decode(&revealed.keyring).map_err(NodeError::from)?;
+        let key: KeyRecord = record::decode(&revealed.key).map_err(NodeError::from)?;
+        let record: KeyringRecord = record::decode(&revealed.keyring).map_err(NodeError::from)?;
         let keyring = self.node.keyring_cache().open_another(&record).map_err(NodeError::from)?;
         let sealed = SealedKey { key, keyring: keyring.into() };
         let response = revealed
@@ -175,7 +175,7 @@ impl Service {
         let RelayRequest { by, source_address, question } = request;
         let identity: Identity = by.parse()?;
         // The source is this node: a journal entry names the node that decided.
-        let source = Source { node: self.node.options().id, address: source_address }.parsed();
+        let source = RecordedSource { node: self.node.options().id, address: source_address }.parsed();
         // The audit trail would never take a journal entry of such a caller.
         if identity.cluster != self.tls.identity().cluster || source.address.len() > SOURCE_ADDRESS_MAX_BYTES
         {
@@ -234,7 +234,7 @@ impl Service {
         let shown = response.receipt.as_ref().map(|receipt| &receipt.fingerprint);
         let key =
             key.filter(|key| Some(&key.fingerprint.to_string()) == shown).ok_or_else(error::key_changed)?;
-        let (key, keyring) = (format::encode(&key).into(), format::encode(&keyring).into());
+        let (key, keyring) = (record::encode(&key).into(), record::encode(&keyring).into());
         Ok(Answer::Revealed(RelayedKey { response: Some(response.into()), key, keyring }))
     }
 }

@@ -5,8 +5,7 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::access::credentials::invitations::ProfileRecord;
-use strongroom_domain::access::credentials::source::Subject;
-use strongroom_domain::latest::Credential;
+use strongroom_domain::access::credentials::source::{Credential, Subject};
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_protocol::tls::PeerCertificate;
 use strongroom_values::ids::{ClusterName, DeviceId, Identity, Invalid, Role, UserName};

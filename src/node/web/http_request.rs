@@ -8,7 +8,7 @@ use axum::body::{Bytes, to_bytes};
 use axum::extract::{FromRequestParts as _, RawPathParams, Request};
 use axum::http::request::Parts;
 use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::latest::{Credential, Source};
+use strongroom_domain::access::credentials::source::{Credential, Source};
 use strongroom_protocol::tls::{ForeignDevice, PeerCertificate};
 use strongroom_util::opaque::OpaqueArc;
 use strongroom_values::ids::{Identity, Invalid, Role};

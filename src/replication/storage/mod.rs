@@ -189,7 +189,7 @@ impl Storage {
 
     /// Keeps what matters of the entries from the index `from` on, before they are removed. They may have been
     /// acknowledged by a majority that has forgotten them.
-    pub async fn keep_from(&self, from: u64) -> Result<(), StoreError> {
+    pub(super) async fn keep_from(&self, from: u64) -> Result<(), StoreError> {
         let Self { keeper, log, state_store, .. } = self.clone();
         let kept = spawn_blocking(move || (keeper.before_cut)(&log, &state_store, from)).await;
         kept.map_err(|panic| StoreError::Stopped(panic.to_string()))?

@@ -63,7 +63,7 @@ const REMOVED_FILE: &str = "removed";
 #[derive(Debug, Serialize, Deserialize)]
 struct StorageIdentity {
     format: u32,
-    /// The newest [`format::VERSION`] that anything in the directory may have. It is raised before the first
+    /// The newest [`format::VERSION`] that a header or a log record in the directory may have. It is raised before the first
     /// such record is written, so that an older release stops here, before it has touched a file. The first
     /// builds did not note it.
     #[serde(default = "first_version")]
@@ -193,6 +193,11 @@ impl DataDir {
     /// The folder of snapshots.
     pub fn snapshots(&self) -> PathBuf {
         self.place.of(&self.path, "snapshots")
+    }
+
+    /// The folder with the keys of log entries that were removed.
+    pub fn cut_off(&self) -> PathBuf {
+        self.place.of(&self.path, "cut-off")
     }
 
     /// The folder of the snapshot that is about to replace the state.

@@ -23,9 +23,10 @@ const CONFIRMED: &str = "confirmed";
 /// Prefix of a folder in `upgrade/` with a snapshot that the cluster may go on with.
 pub const PROPOSAL: &str = "proposal-";
 /// The files and folders of a replica. All others belong to the node, whichever replica it uses.
-pub(super) const REPLICA: [&str; 9] = [
+pub(super) const REPLICA: [&str; 10] = [
     "base",
     "census",
+    "cut-off",
     "doubt.json",
     "log",
     "other-history.json",
@@ -77,6 +78,15 @@ impl Place {
     }
 }
 
+/// Copies the files in the folder `from`, if that exists.
+fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
+    let files = entries(from, |_| true).or_else(|error| unless_gone(error).map(|()| Vec::new()))?;
+    files.iter().try_for_each(|file| {
+        create_dir(to)?;
+        write_durably(&to.join(file.file_name().unwrap_or_default()), &fs::read(file)?)
+    })
+}
+
 fn move_up(path: &Path) -> Result<(), StoreError> {
     let folder = path.join(FOLDER);
     for name in REPLICA {
@@ -107,13 +117,16 @@ impl DataDir {
         entries(&folder, |name| name.starts_with(PROPOSAL)).map_err(StoreError::io("listing", &folder))
     }
 
-    /// Makes `upgrade/` anew, and has this handle use the empty replica in it. Returns the folder. Only for a directory of
+    /// Makes `upgrade/` anew, and has this handle use the replica in it, which has only the keys that were cut off. Returns the folder. Only for a directory of
     /// an earlier format.
     pub fn begin_upgrade(&mut self) -> Result<PathBuf, StoreError> {
         let folder = self.path.join(FOLDER);
         discard(&folder)?;
         create_dir(&folder).map_err(StoreError::io("creating", &folder))?;
+        let cut_off = self.cut_off();
         self.place = Place::Beside;
+        // The old files go in the end, and these keys may not have been returned by then.
+        copy_files(&cut_off, &self.cut_off()).map_err(StoreError::io("copying", &cut_off))?;
         Ok(folder)
     }
 

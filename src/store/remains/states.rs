@@ -1,8 +1,7 @@
 //! The databases and snapshots of a disk. sled writes to what it opens, so it gets copies.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
@@ -14,7 +13,7 @@ use crate::applied::Applied;
 use crate::database::Database;
 use crate::database_dir::{DAMAGED, REPLACED};
 use crate::directory::DataDir;
-use crate::files::entries;
+use crate::files::{entries, temporary_folder};
 use crate::rebuild::load;
 use crate::shared::{OpenDatabase, SharedState};
 use crate::snapshot::SnapshotFile;
@@ -211,7 +210,7 @@ impl States {
 
 impl WholeState {
     fn of_database(path: &Path) -> Result<Self, StoreError> {
-        let folder = temporary_folder()?;
+        let folder = temporary_folder(&std::env::temp_dir())?;
         copy(path, folder.path())?;
         let database = Database::open(folder.path(), CACHE_BYTES)?;
         let applied = database.read_apart(|database| {
@@ -225,7 +224,7 @@ impl WholeState {
 
     /// The empty state for `None`.
     fn of_snapshot(file: Option<&SnapshotFile>) -> Result<Self, StoreError> {
-        let folder = temporary_folder()?;
+        let folder = temporary_folder(&std::env::temp_dir())?;
         let database = Database::open(folder.path(), CACHE_BYTES)?;
         load(&database, file)?;
         Self::new(database, file.map(SnapshotFile::applied).cloned().unwrap_or_default(), folder)
@@ -236,12 +235,6 @@ impl WholeState {
             SharedState::new(OpenDatabase::new(database, applied.clone())?, usize::MAX, usize::MAX).view()?;
         Ok(Self { view, applied, _folder: Some(folder) })
     }
-}
-
-fn temporary_folder() -> Result<TempDir, StoreError> {
-    let made =
-        tempfile::Builder::new().prefix("strongroom-").permissions(Permissions::from_mode(0o700)).tempdir();
-    made.map_err(StoreError::io("creating a temporary folder in", &std::env::temp_dir()))
 }
 
 /// Copies the files in a folder.

@@ -48,13 +48,15 @@ impl StateStore {
 }
 
 impl Snapshots {
-    /// The database under `later` must have all rows of the state at `applied`.
+    /// Writes the rows of `later`, which may be over a [converted copy](crate::view::View::rewritten) of the state at `applied`.
     fn write_changed(
         &self,
         applied: Applied,
         later: &Transaction,
         position: LogPosition,
     ) -> Result<SnapshotFile, StoreError> {
+        let Applied { digest, rows, bytes, .. } = later.view.at_rest()?;
+        let applied = Applied { digest, rows, bytes, ..applied };
         let Effect { changes, applied } =
             later.view.effect(later.changes.clone().into_iter(), applied, position)?;
         self.write(&applied, changed(later.view.database.rows(), changes))

@@ -10,7 +10,7 @@ use strongroom_domain::access::records::releases::{self, FoundBy};
 use strongroom_domain::apply::unchecked::edit_computer;
 use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};
 use strongroom_domain::state::{RowsExt as _, State, StateError};
 use strongroom_values::ids::{LogPosition, MachineId, Timestamp};

@@ -20,12 +20,13 @@ mod secrets;
 use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, LevelFields, ReviewRecord};
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
 use strongroom_store::StoreError;
 use strongroom_values::ids::{LogPosition, Timestamp};
+
+pub(crate) use self::released_names::ReleaseProgress;
 
 /// The level that finds computers by names with spaces.
 const NAMES_WITH_SPACES: FeatureLevel = FeatureLevel(8);
@@ -83,16 +84,14 @@ fn note_review(state: &mut dyn State, before: FeatureLevel, at: Timestamp) -> Re
 
 /// Writes the level, with the two times up to which the rules take data as old.
 fn set_level(state: &mut dyn State, before: FeatureLevel, at: Timestamp) -> Result<(), StateError> {
-    let mut raised_at = at;
+    let (mut raised_at, mut proofs_since) = (at, None);
     if before >= OF_0_2 {
         let old: FeatureLevelRecord = state.required(ONLY_ROW)?;
-        if before < LEVEL_OF_0_4 && LevelFields::read(state, ONLY_ROW)?.is_none() {
-            LevelFields { proofs_since: old.raised_at }.put(state, ONLY_ROW);
-        }
+        proofs_since = old.proofs_since.or((before < LEVEL_OF_0_4).then_some(old.raised_at));
         if before >= OF_0_3 {
             raised_at = old.raised_at;
         }
     }
-    state.put(&FeatureLevelRecord { level: FeatureLevel::FIRST, raised_at });
+    state.put(&FeatureLevelRecord { level: FeatureLevel::FIRST, raised_at, proofs_since });
     Ok(())
 }

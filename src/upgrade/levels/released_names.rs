@@ -12,8 +12,8 @@ use strongroom_domain::access::{MachineAccess, lookup};
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::machines::UserMachine;
-use strongroom_domain::state::growth::AddedRow;
-use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::state::keyed::KeyedRow;
+use strongroom_domain::state::{Rows, RowsExt as _, StateError, Table};
 
 /// Most machines of a name that are read.
 const MACHINES_READ_MAX: usize = 256;
@@ -23,7 +23,7 @@ const EARLIER_IMPORTS_MAX: usize = 256;
 /// How far the releases and former users of level 12 are stored: one row, which only 0.3.0 and 0.4.0 write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) enum ReleaseProgress {
+pub(crate) enum ReleaseProgress {
     /// At the audit trail, which is read backwards.
     Trail {
         /// The records up to this one are left.
@@ -37,14 +37,14 @@ pub(super) enum ReleaseProgress {
     Machines(Option<MachineId>),
 }
 
-impl AddedRow for ReleaseProgress {
-    const TABLE: u8 = 173;
+impl KeyedRow for ReleaseProgress {
+    const TABLE: Table = Table::Upgrade;
 }
 
 /// The undos after a place in the audit trail. The log of an import cannot tell, because it forgets an undo at the next run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct LaterUndos {
+pub(crate) struct LaterUndos {
     /// How many there are, on all machines together.
     count: u64,
     /// The undone imports that may have begun before that place.
@@ -62,13 +62,13 @@ impl LaterUndos {
         rows: &dyn Rows,
         record: &'a AuditRecord,
     ) -> Result<&'a [UserName], StateError> {
-        match record.event.released() {
-            Some(AuditEvent::PersonReleased { names, machines, .. })
+        match &record.event {
+            AuditEvent::PersonReleased { names, machines, .. }
                 if *machines > 0 || !self.has_kept_machine(rows, names, record.at)? =>
             {
                 return Ok(names);
             }
-            Some(AuditEvent::ImportBegun { import }) => self.earlier_imports.retain(|own| own != import),
+            AuditEvent::ImportBegun { import } => self.earlier_imports.retain(|own| own != import),
             _ => self.add(record),
         }
         Ok(&[])
@@ -76,14 +76,14 @@ impl LaterUndos {
 
     /// Adds a `record` from anywhere after the place.
     pub(super) fn add(&mut self, record: &AuditRecord) {
-        match record.event.released() {
-            Some(AuditEvent::ImportUndone { import }) => {
+        match &record.event {
+            AuditEvent::ImportUndone { import } => {
                 self.count += 1;
                 self.add_import(*import);
             }
             // An interrupted undo may be finished much later.
-            Some(AuditEvent::UsersRestored { import, .. }) => self.add_import(*import),
-            Some(AuditEvent::PersonForgotten { .. }) => self.has_erasure = true,
+            AuditEvent::UsersRestored { import, .. } => self.add_import(*import),
+            AuditEvent::PersonForgotten { .. } => self.has_erasure = true,
             _ => {}
         }
     }

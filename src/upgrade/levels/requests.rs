@@ -17,7 +17,7 @@ use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateError;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 
 /// The maximum number of audit records that the upgrade reads. An officer must repeat any older request.
 const READ_RECORDS_MAX: u64 = 50_000;
@@ -78,8 +78,8 @@ fn read_trail(state: &dyn Rows, newest: u64) -> Result<Vec<EarlierRequest>, Stat
     {
         after = last.sequence;
         for AuditRecord { by, at, event, .. } in page {
-            match event.into_released() {
-                Some(AuditEvent::PurgeRequested { machine }) => {
+            match event {
+                AuditEvent::PurgeRequested { machine } => {
                     pending.push(EarlierRequest {
                         deed: RequestedAction::Purge,
                         machine: Some(machine),
@@ -87,7 +87,7 @@ fn read_trail(state: &dyn Rows, newest: u64) -> Result<Vec<EarlierRequest>, Stat
                         at,
                     });
                 }
-                Some(AuditEvent::RecipientRequested { recipient }) => {
+                AuditEvent::RecipientRequested { recipient } => {
                     pending.push(EarlierRequest {
                         deed: RequestedAction::AddRecipient { recipient },
                         machine: None,
@@ -95,15 +95,13 @@ fn read_trail(state: &dyn Rows, newest: u64) -> Result<Vec<EarlierRequest>, Stat
                         at,
                     });
                 }
-                Some(AuditEvent::AccessRevoked { name, .. }) => {
+                AuditEvent::AccessRevoked { name, .. } => {
                     pending.retain(|asked| !is_meant(&asked.by.name, &name))
                 }
-                Some(AuditEvent::PersonReleased { name, .. }) => {
+                AuditEvent::PersonReleased { name, .. } => {
                     pending.retain(|asked| asked.by.person() != name.name().to_lowercase());
                 }
-                Some(AuditEvent::ClusterRestored { .. } | AuditEvent::ClusterRecovered { .. }) => {
-                    pending.clear()
-                }
+                AuditEvent::ClusterRestored { .. } | AuditEvent::ClusterRecovered { .. } => pending.clear(),
                 _ => {}
             }
         }

@@ -22,6 +22,7 @@ impl Nodes {
     fn with_logs(ends: &[u64]) -> Self {
         let standing = |index| Standing {
             old_end: LogPosition { term: 1, index },
+            old_applied: 1,
             is_complete: true,
             is_sound: true,
             ..Standing::default()
@@ -91,6 +92,16 @@ fn of_equal_logs_the_one_with_the_fewest_entries_to_execute_again_is_taken() {
     let mut nodes = Nodes::with_logs(&[9, 9, 9]);
     nodes.change(2).old_applied = 8;
     assert_eq!(nodes.settle(&[1, 2, 3]), [2].into());
+}
+
+#[test]
+fn a_whole_history_is_executed_again_only_if_no_voter_has_a_state_with_every_acknowledged_entry() {
+    for (ends, source) in [([9, 9, 10], 2), ([10, 9, 10], 1)] {
+        let mut nodes = Nodes::with_logs(&ends);
+        (nodes.change(1).old_applied, nodes.change(3).old_applied) = (0, 0);
+        assert_eq!(nodes.settle(&[1, 3]), [].into());
+        assert_eq!(nodes.settle(&[1, 2, 3]), [source].into());
+    }
 }
 
 #[test]

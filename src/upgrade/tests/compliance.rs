@@ -11,7 +11,6 @@ use strongroom_domain::compliance::{
     CompliancePolicyRecord, EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest,
     ExemptionRuling,
 };
-use strongroom_domain::latest::StoredCommand;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::inventory::InventoryRecord;
 use strongroom_domain::machines::reported::contact::{Ahead, CONFIRMATIONS_MAX};
@@ -53,7 +52,7 @@ pub(super) const PINNED: [&str; 18] = [
     "SetCompliancePolicy",
 ];
 
-fn command(action: Action) -> StoredCommand<'static> {
+fn command(action: Action) -> super::OldCommand {
     logged(&Command { by: "spiffe://acme/importer/imp".parse().unwrap(), ..typed(action) })
 }
 

@@ -4,11 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use strongroom_domain::access::credentials::source::Credential;
 use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::audit::latest::{AddedEvent, Event};
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::{Action, BatchedEscrow, Command};
-use strongroom_domain::latest::Credential;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::testing::{command, escrow, initialize};
 use strongroom_replication::storage::{Keeper, Storage, StorageOptions};
@@ -44,7 +43,7 @@ async fn write_old(path: &Path) {
     let identity = path.join("storage.json");
     let of_today = fs::read_to_string(&identity).unwrap();
     fs::write(&identity, of_today.replace(r#""format": 4"#, r#""format": 3"#)).unwrap();
-    let escrows = [1, 2, 3].map(|key| command(key.into(), Role::Importer, Action::Escrow(escrow(key))));
+    let escrows = [1, 2, 3].map(|key| command(key, Role::Importer, Action::Escrow(escrow(key))));
     let commands = [command(0, Role::Node, initialize(1))].into_iter().chain(escrows);
     let records = (0..).zip(commands).map(|(index, command)| (at(index), old_record(&[&command])));
     let log = Log::open(&directory.log(), &LogOptions::default()).unwrap();
@@ -57,7 +56,7 @@ async fn write_old(path: &Path) {
 /// Opens the directory as a node does.
 async fn start(path: &Path) -> (DataDir, Storage, Option<CutOver>) {
     let (mut directory, options) = (DataDir::open_or_create(path).unwrap(), StorageOptions::default());
-    convert(&mut directory, &options, &keeper()).await.unwrap();
+    convert(&mut directory, &options, &keeper(), |_| Box::new(|_, _, _| Ok(()))).await.unwrap();
     let storage = Storage::open(&directory, options, keeper()).await.unwrap();
     let cut_over = CutOver::open(&directory, &storage).unwrap();
     (directory, storage, cut_over)
@@ -124,7 +123,7 @@ async fn a_promise_and_a_proposal_outlast_a_restart_and_the_trail_tells_of_the_u
     assert!(cut_over.is_none() && keys(&storage) == 3);
     let trail = AuditRecord::after(&storage.state_store.view().unwrap(), 0, 9).unwrap();
     let [.., before, last] = &trail[..] else { panic!("{trail:?}") };
-    assert_eq!(last.event, Event::Added(AddedEvent::ClusterUpgraded { from_level: 1, executed_again: 4 }));
+    assert_eq!(last.event, AuditEvent::ClusterUpgraded { from_level: 1, executed_again: 4 });
     assert_eq!((last.previous, last.at), (before.head().hash, NOW));
 }
 

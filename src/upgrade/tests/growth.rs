@@ -1,15 +1,39 @@
-//! Golden vectors of what level 13 stores beside released values.
+//! Golden vectors of what the releases after 0.2.0 have added.
 
+use strongroom_domain::access::credentials::enrolment::Namesakes;
 use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::Subject;
-use strongroom_domain::latest::{self, Answer, AuditFields, Credential, Denial, LevelFields, RequestFields};
+use strongroom_domain::access::credentials::source::{Credential, Subject};
+use strongroom_domain::access::matching::sources::SourceLink;
+use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::access::records::usage::{Account, Installation, LockedKey, OfficerAssignment, Usage};
+use strongroom_domain::audit::{AuditEvent, AuditedDenial};
+use strongroom_domain::command::{Action, NodePlace};
+use strongroom_domain::compliance::agent::{AgentReport, HardwareTest, SecureBootBinding};
+use strongroom_domain::compliance::agent_record::{AgentRecord, Doubt, OtherReport, Recovery, RecoveryCause};
 use strongroom_domain::salvage::{
     Change, Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange,
 };
-use strongroom_domain::state::growth::{AddedRow, Grown, Hosted};
+use strongroom_domain::state::keyed::{Keyed, KeyedRow};
 use strongroom_values::ids::{DeviceId, Role};
 
+use serde::Deserialize;
+use strongroom_rows::TablesMut as _;
+
+use super::levels::RawRows;
 use super::*;
+use crate::load::load_row;
+
+/// The variants and tables that came after 0.2.0.
+#[rustfmt::skip]
+pub(super) const PINNED: &[&str] = &[
+    "NodeMoved", "ChangeSalvaged", "UnusualRecovery", "DriveChanged", "ControlSwitched", "RequestMade",
+    "RequestDecided", "UsersImported", "BlockLifted", "AccountSwitched", "ClusterUpgraded", "MoveNode",
+    "HandedOverKeys", "SalvageChanges", "ReportAgent", "RequireApproval", "Escalate", "LiftBlock", "AskMany",
+    "RevealMany", "JoinSources", "ImportAccounts", "StoreRevokingList", "Usage", "KeyPast", "Namesakes",
+    "Disabled", "AuditedDenial", "Decision", "HandedOver", "LastEnding", "LastErasure", "Agent", "Control",
+    "UserChanges", "SecondPerson", "Listed", "FormerLinks", "Wave", "AwaitedPast", "ImportChanges",
+    "DirectoryRun", "FormerHolder", "Upgrade",
+];
 
 #[test]
 fn credentials_keep_decoding() {
@@ -23,81 +47,67 @@ fn credentials_keep_decoding() {
     ] {
         let mut command = typed(Action::SignOut(1));
         command.source.credential = credential;
-        check(name, &command.stored());
+        assert_eq!(entries::decode(&stored(name).unwrap()).unwrap(), command, "{name}");
     }
 }
 
 #[test]
-fn a_move_of_a_node_keeps_its_bytes() {
-    use strongroom_domain::state::growth::Grown;
-
+fn a_move_of_a_node_keeps_decoding() {
     let [peer_address, api_address, zone] = ["h:7421", "h:7420", "east"].map(str::to_owned);
-    let place = latest::NodePlace { node: 2, peer_address, api_address, zone };
-    let action: latest::AnyAction = Grown::Added(latest::AddedAction::MoveNode(place.clone()));
-    let latest::NodePlace { node, peer_address, api_address, zone } = place;
-    let event: latest::Event =
-        Grown::Added(latest::AddedEvent::NodeMoved { node, peer_address, api_address, zone });
+    let place = NodePlace { node: 2, peer_address, api_address, zone };
+    let action: Action = Action::MoveNode(place.clone());
+    let NodePlace { node, peer_address, api_address, zone } = place;
+    let event: AuditEvent = AuditEvent::NodeMoved { node, peer_address, api_address, zone };
     check("node moved", &(action, event));
 }
 
 #[test]
-fn the_facts_about_devices_keep_their_bytes() {
-    use latest::{DeviceFact, Listing, Stated, Tie};
+fn the_facts_about_devices_keep_decoding() {
+    use strongroom_domain::access::records::listings::{DeviceFact, Listing, Stated, Tie};
 
     let (device, at) = (Uuid::from_u128(7), Some(Timestamp(9)));
     let listed =
         |tie| DeviceFact::Listed(machine(), Listing { device, users: vec![Uuid::max()], seen_at: at, tie });
     let mut facts = Vec::from([Tie::Namesake, Tie::Own, Tie::Serial].map(listed));
     facts.push(DeviceFact::Key(key_id(), device));
-    let action: latest::AnyAction =
-        Grown::Added(latest::AddedAction::JoinSources { links: Vec::new(), facts, sealings: Vec::new() });
+    let action: Action = Action::JoinSources { links: Vec::new(), facts, sealings: Vec::new() };
     let devices = vec![Stated { fact: device, imports: vec![RequestId(Uuid::max())], waits_since: at }];
     let mut written = Written(Vec::new());
     strongroom_domain::access::records::key_past::KeyPast { devices, ..Default::default() }
         .put_into(&mut written, &[1]);
-    check("facts about devices", &(action, written.0));
+    check("facts about devices", &(action, written));
 }
 
 #[test]
-fn the_sources_and_the_counts_of_imports_keep_their_bytes() {
+fn the_sources_and_the_counts_of_imports_keep_decoding() {
     let label = strongroom_domain::access::records::labels::MachineLabel::read(machine(), "a", "b", "SN-1");
-    let links = vec![latest::SourceLink {
-        source: "host-fleet-7".parse().unwrap(),
-        label,
-        key: None,
-        is_apart: false,
-    }];
-    let action: latest::AnyAction =
-        Grown::Added(latest::AddedAction::JoinSources { links, facts: Vec::new(), sealings: Vec::new() });
+    let links =
+        vec![SourceLink { source: "host-fleet-7".parse().unwrap(), label, key: None, is_apart: false }];
+    let action: Action = Action::JoinSources { links, facts: Vec::new(), sealings: Vec::new() };
     let mut written = Written(Vec::new());
     strongroom_domain::apply::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
         .put_into(&mut written, &[1]);
-    check("sources and counts", &(action, written.0));
+    check("sources and counts", &(action, written));
 }
 
 #[test]
-fn denials_and_added_rows_keep_their_bytes() {
+fn denials_and_added_rows_keep_decoding() {
     let denial = Some(Denial::WrongUser(Role::Helpdesk));
-    check("reply with denial", &Answer { reply: Reply::Refused(Refusal::Denied("no".to_owned())), denial });
     let mut written = Written(Vec::new());
-    AuditFields { denial }.put_into(&mut written, &[1]);
-    RequestFields { denial, ..RequestFields::default() }.put_into(&mut written, &[2]);
-    LevelFields { proofs_since: Timestamp(3) }.put_into(&mut written, &[]);
-    check("added rows", &written.0);
+    AuditedDenial { denial }.put_into(&mut written, &[1]);
+    check("added rows", &written);
 }
 
 #[test]
-fn two_person_control_keeps_its_bytes() {
+fn two_person_control_keeps_decoding() {
     use strongroom_domain::access::approvals::UserChanges;
     use strongroom_domain::access::approvals::need::FormerLinks;
     use strongroom_domain::access::approvals::request::{Listed, Request, RequestedAction, UserChange};
-    use strongroom_domain::access::approvals::reveal::Overruled;
     use strongroom_domain::access::credentials::invitations::{Invitee, Seat};
     use strongroom_domain::access::records::assignments::EndCause;
     use strongroom_domain::access::records::control::Control;
     use strongroom_domain::access::records::key_past::KeyPast;
     use strongroom_domain::access::records::usage::FormerUser;
-    use strongroom_domain::latest::{AddedAction, AddedEvent};
     use strongroom_values::tally::Slots;
 
     let (id, at, by) = (RequestId(Uuid::from_u128(7)), Timestamp(3), typed(Action::SignOut(1)).by);
@@ -127,8 +137,6 @@ fn two_person_control_keeps_its_bytes() {
     KeyPast { machines: vec![machine()], patterns: vec![text()], was_lost: true, ..KeyPast::default() }
         .put_into(&mut written, &[3]);
     FormerLinks { patterns: vec![text()] }.put_into(&mut written, &[4]);
-    Overruled { denial: Denial::Waits { request: id, until: at } }.put_into(&mut written, &[5]);
-    RequestFields { denial: Some(Denial::QueueFull), is_for_other_user: true }.put_into(&mut written, &[6]);
     let (asked_by, granted_by) = (by.clone(), Some(by.clone()));
     Request {
         id,
@@ -142,23 +150,25 @@ fn two_person_control_keeps_its_bytes() {
         asked_index: None,
     }
     .put_into(&mut written, &[7]);
-    check("rows of the control", &written.0);
+    check("rows of the control", &written);
     let former = FormerUser { pattern: text(), end: (at, EndCause::Removed) };
-    check("deeds", &Grown::<Action, _>::Added((deeds, former, Change::ControlSwitchedOn)));
+    check("deeds", &Added((deeds, former, Change::ControlSwitchedOn)));
     let (past, mut written) = (KeyPast { was_lost: true, ..KeyPast::default() }, Written(Vec::new()));
     strongroom_domain::salvage::AwaitedPast { past: past.clone() }.put_into(&mut written, &[8]);
     Listed { machine: machine(), users: UserChange { other: [text()].into(), ..UserChange::default() } }
         .put_into(&mut written, &[9]);
     let fingerprint = strongroom_values::sealed::Fingerprint([1; 32]);
     let guarded = Change::KeyGuarded { key_id: KeyId(id.0), fingerprint, past };
-    check("the need of a lost key", &(written.0, Grown::<Action, _>::Added(guarded)));
+    // The cluster knows a change that it has salvaged by the hash of these bytes.
+    let bytes = rmp_serde::to_vec_named(&guarded).unwrap();
+    assert!(stored("the need of a lost key").unwrap().ends_with(&bytes));
+    check("the need of a lost key", &(written, Added(guarded)));
     let reveal = Reveal { key_id: KeyId(id.0), user: Some(name()), reason: text() };
-    let actions =
-        [AddedAction::RequireApproval(true), AddedAction::Escalate(reveal), AddedAction::LiftBlock(text())];
+    let actions = [Action::RequireApproval(true), Action::Escalate(reveal), Action::LiftBlock(text())];
     let events = [
-        AddedEvent::ControlSwitched { is_on: true },
-        AddedEvent::RequestMade { request: id, kind: text(), what: text(), asked_by: by.clone() },
-        AddedEvent::RequestDecided {
+        AuditEvent::ControlSwitched { is_on: true },
+        AuditEvent::RequestMade { request: id, kind: text(), what: text(), asked_by: by.clone() },
+        AuditEvent::RequestDecided {
             request: id,
             kind: text(),
             what: text(),
@@ -166,21 +176,17 @@ fn two_person_control_keeps_its_bytes() {
             asked_by: by,
             granted: true,
         },
-        AddedEvent::UsersImported { import: Some(id), machines: vec![listed] },
-        AddedEvent::BlockLifted { name: text() },
+        AuditEvent::UsersImported { import: Some(id), machines: vec![listed] },
+        AuditEvent::BlockLifted { name: text() },
     ];
-    check(
-        "commands and events of the control",
-        &(actions.map(latest::AnyAction::Added), events.map(latest::Event::Added)),
-    );
+    check("commands and events of the control", &(actions, events));
 }
 
 #[test]
-fn requests_for_many_keys_keep_their_bytes() {
+fn requests_for_many_keys_keep_decoding() {
     use strongroom_domain::access::approvals::many::{AskMany, RevealMany};
     use strongroom_domain::access::approvals::request::Request;
     use strongroom_domain::access::disclosure::wave::Wave;
-    use strongroom_domain::latest::AddedAction;
     use strongroom_values::tally::Slots;
 
     let (id, at, by) = (RequestId(Uuid::from_u128(7)), Timestamp(3), typed(Action::SignOut(1)).by);
@@ -201,29 +207,28 @@ fn requests_for_many_keys_keep_their_bytes() {
     }
     .put_into(&mut written, &[1]);
     let page = RevealMany { request: id, keys: vec![KeyId(id.0)] };
-    let actions = [AddedAction::AskMany(asked), AddedAction::RevealMany(page)];
-    check("many keys", &(actions.map(latest::AnyAction::Added), written.0));
+    let actions = [Action::AskMany(asked), Action::RevealMany(page)];
+    check("many keys", &(actions, written));
 }
 
 #[test]
-fn lost_changes_keep_their_bytes() {
+fn lost_changes_keep_decoding() {
     let change = Change::MachinePurged { machine: machine(), keys: Vec::new() };
     let changes = vec![LostChange { origin: None, at: Timestamp(3), by: None, change, first_seen: None }];
-    let action: latest::AnyAction =
-        Grown::Added(latest::AddedAction::SalvageChanges { changes, is_handed_over: true });
+    let action: Action = Action::SalvageChanges { changes, is_handed_over: true };
     let mut written = Written(Vec::new());
     Decision { at: Timestamp(3) }.put_into(&mut written, &[1]);
     HandedOver { cluster: ClusterId(Uuid::from_u128(7)), used: HANDED_OVER_MAX }.put_into(&mut written, &[]);
     LastEnding { index: 4 }.put_into(&mut written, &[]);
-    check("lost changes", &(action, written.0));
+    check("lost changes", &(action, written));
     let mut written = Written(Vec::new());
     LastErasure { position: LogPosition { term: 2, index: 4 }, due: Timestamp(3) }
         .put_into(&mut written, &[]);
-    check("last erasure", &written.0);
+    check("last erasure", &written);
 }
 
 #[test]
-fn the_reports_and_recoveries_of_agents_keep_their_bytes() {
+fn the_reports_and_recoveries_of_agents_keep_decoding() {
     use strongroom_domain::machines::reported::{DeviceError, MachineReport};
 
     let report = MachineReport::from_json(
@@ -233,64 +238,52 @@ fn the_reports_and_recoveries_of_agents_keep_their_bytes() {
             "recovery_keys": ["00000000-0000-0000-0000-000000000022"]}]}"#,
     );
     let at = Timestamp(3);
-    let own = latest::AgentReport {
+    let own = AgentReport {
         errors: vec![DeviceError { code: DeviceError::NEEDS_PERSON, text: "a".to_owned() }],
         would_do: vec!["b".to_owned()],
         changed_at: Some(at),
-        secure_boot_binding: latest::SecureBootBinding::Bound,
-        hardware_test: latest::HardwareTest::Failed,
+        secure_boot_binding: SecureBootBinding::Bound,
+        hardware_test: HardwareTest::Failed,
     };
     let report = report.unwrap();
-    let action: latest::AnyAction =
-        Grown::Added(latest::AddedAction::ReportAgent { report: Box::new(report.clone()), own: own.clone() });
-    let event: latest::Event = Grown::Added(latest::AddedEvent::UnusualRecovery {
+    let action: Action = Action::ReportAgent { report: Box::new(report.clone()), own: own.clone() };
+    let event: AuditEvent = AuditEvent::UnusualRecovery {
         machine: machine(),
-        cause: latest::RecoveryCause::AfterChange,
+        cause: RecoveryCause::AfterChange,
         recovered_at: at,
         group: Some("pilot".to_owned()),
-    });
+    };
     let mut written = Written(Vec::new());
-    latest::AgentRecord {
+    AgentRecord {
         machine: machine(),
         report: Some(own),
         changed_at: Some(at),
         audited_at: Some(at),
-        recovery: Some(latest::Recovery { first_at: at, last_at: at, key_id: key_id() }),
+        recovery: Some(Recovery { first_at: at, last_at: at, key_id: key_id() }),
         unusual_at: Some(at),
         refused_at: Some(at),
-        doubt: Some(latest::Doubt { device: DeviceId(Uuid::from_u128(7)), since: at, until: Some(at) }),
-        other_reports: vec![latest::OtherReport { device: DeviceId(Uuid::from_u128(7)), report, at }],
+        doubt: Some(Doubt { device: DeviceId(Uuid::from_u128(7)), since: at, until: Some(at) }),
+        other_reports: vec![OtherReport { device: DeviceId(Uuid::from_u128(7)), report, at }],
     }
     .put_into(&mut written, &[1]);
-    let change: latest::Event =
-        Grown::Added(latest::AddedEvent::DriveChanged { machine: machine(), changed_at: at });
-    check("agents", &(action, event, change, written.0));
+    let change: AuditEvent = AuditEvent::DriveChanged { machine: machine(), changed_at: at };
+    check("agents", &(action, event, change, written));
 }
 
 #[test]
-fn the_reasons_of_denials_keep_their_bytes() {
-    use strongroom_domain::access::records::assignments::EndCause;
-
-    let ended = latest::Reason::Ended(EndCause::Removed, Timestamp(3));
-    let denials =
-        latest::Reason::all().chain([ended]).map(|reason| Denial::NotTheirs(Role::Helpdesk, reason));
-    check("denials with reasons", &Vec::from_iter(denials));
-}
-
-#[test]
-fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
+fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_decoding() {
     use strongroom_values::ids::{UserName, VolumeId};
 
     let (device, at) = (DeviceId(Uuid::from_u128(7)), Timestamp(3));
     let (user, volume): (UserName, VolumeId) = (r"CORP\ada".parse().unwrap(), "D:".parse().unwrap());
-    let account = latest::Account {
+    let account = Account {
         names: vec![user.clone()],
         last: at,
         days: vec![20_000],
         never_opened: Some(vec![volume.clone()]),
         is_from_importer: true,
     };
-    let installation = latest::Installation {
+    let installation = Installation {
         device: Some(device),
         heard_at: at,
         began_at: Some(at),
@@ -305,11 +298,11 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         accounts: vec![account],
     };
     let mut written = Written(Vec::new());
-    latest::Usage {
+    Usage {
         machine: machine(),
         installations: vec![installation],
-        locked: vec![latest::LockedKey { key_id: key_id(), volume, since: at }],
-        orders: vec![latest::OfficerAssignment { user, devices: vec![device] }],
+        locked: vec![LockedKey { key_id: key_id(), volume, since: at }],
+        orders: vec![OfficerAssignment { user, devices: vec![device] }],
         observed_since: at,
         former_users: Vec::new(),
         waiting_ends: [].into(),
@@ -324,7 +317,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put_into(&mut written, &[1]);
-    check("usage", &written.0);
+    check("usage", &written);
 
     let earlier = DeviceRecord {
         machine: machine(),
@@ -334,12 +327,12 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         is_revoked: true,
     };
     let mut written = Written(Vec::new());
-    latest::Namesakes { earlier: vec![earlier], vouched: vec![device] }.put_into(&mut written, &[1]);
-    check("namesakes", &written.0);
+    Namesakes { earlier: vec![earlier], vouched: vec![device] }.put_into(&mut written, &[1]);
+    check("namesakes", &written);
 }
 
 #[test]
-fn the_accounts_of_a_directory_keep_their_bytes() {
+fn the_accounts_of_a_directory_keep_decoding() {
     use strongroom_domain::access::people::accounts::{
         AccountStatus, DirectoryRun, EndedAccount, ImportedAccount,
     };
@@ -353,36 +346,31 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
         is_of_directory: false,
         is_renamed: false,
     }];
-    let action: latest::AnyAction = Grown::Added(latest::AddedAction::ImportAccounts(accounts));
-    let event: latest::Event =
-        Grown::Added(latest::AddedEvent::AccountSwitched { name: name.clone(), is_enabled: false });
+    let action: Action = Action::ImportAccounts(accounts);
+    let event: AuditEvent = AuditEvent::AccountSwitched { name: name.clone(), is_enabled: false };
     let sids = vec!["S-1-5-21-1-2-3-1001".parse().unwrap()];
     let ended = EndedAccount { name: name.clone(), sids, is_by_sid: true, status: AccountStatus::EXPIRED };
     let mark = Disabled { since: Timestamp(3), accounts: vec![ended], ..Disabled::default() };
-    let lost = Grown::<Action, _>::Added(Change::AccountDisabled {
-        name,
-        mark: mark.clone(),
-        other_names: Vec::new(),
-    });
+    let lost = Added(Change::AccountDisabled { name, mark: mark.clone(), other_names: Vec::new() });
     let mut written = Written(Vec::new());
     mark.put_into(&mut written, &[1]);
     FormerHolder { until: Timestamp(3) }.put_into(&mut written, &[2]);
     DirectoryRun { at: Timestamp(4) }.put_into(&mut written, &[]);
-    check("accounts of a directory", &(action, event, lost, written.0));
+    check("accounts of a directory", &(action, event, lost, written));
 }
 
 #[test]
-fn a_renamed_account_keeps_its_bytes() {
+fn a_renamed_account_keeps_decoding() {
     use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
 
     let (names, status) = (vec![r"CORP\ada".parse().unwrap()], AccountStatus::DISABLED);
     let accounts = vec![ImportedAccount { names, status, is_of_directory: false, is_renamed: true }];
-    let action: latest::AnyAction = Grown::Added(latest::AddedAction::ImportAccounts(accounts));
+    let action: Action = Action::ImportAccounts(accounts);
     check("renamed account", &action);
 }
 
 #[test]
-fn a_revoking_list_keeps_its_bytes() {
+fn a_revoking_list_keeps_decoding() {
     use strongroom_domain::access::credentials::revocation::ListPart;
     use strongroom_values::certificates::{ListHeading, ListVersion};
 
@@ -390,18 +378,61 @@ fn a_revoking_list_keeps_its_bytes() {
     let list =
         ListHeading { scope: [1; 32], version, name: "a".to_owned(), entries: 4, bytes: 1, digest: [5; 32] };
     let part = ListPart { list: list.digest, place: 0, content: vec![6] };
-    check("revoking list", &latest::AnyAction::Added(latest::AddedAction::StoreRevokingList(list, part)));
+    check("revoking list", &Action::StoreRevokingList(list, part));
 }
 
-/// The table, key and value of each row that was put.
-struct Written(Vec<(u8, Vec<u8>, Vec<u8>)>);
+#[test]
+fn further_fields_join_their_rows() {
+    let mut old = RawRows::default();
+    let mut put = |table, key: &[u8], value: Vec<u8>| old.set(table, key, &|bytes| bytes.extend(&value));
+    for name in ["added rows", "rows of the control"] {
+        for (table, key, value) in old::testing::decode_vector::<OldRows>(&stored(name).unwrap()) {
+            put(table, &key, value);
+        }
+    }
+    for (table, key, name) in
+        [(10, &[6][..], "row request removed"), (13, &[], "row feature-level"), (16, &[5], "row approval")]
+    {
+        put(table, key, stored(name).unwrap());
+    }
+    let rows = old.loaded();
+    let [request] = &rows.all::<RequestRow>()[..] else { panic!() };
+    assert_eq!((request.denial, request.is_for_other_user), (Some(Denial::QueueFull), true));
+    assert_eq!(rows.all::<FeatureLevelRecord>()[0].proofs_since, Some(Timestamp(3)));
+    assert!(matches!(rows.all::<Approval>()[0].overruled, Some(Denial::Waits { until: Timestamp(3), .. })));
+}
 
-trait PutInto: AddedRow {
-    fn put_into(self, written: &mut Written, key: &[u8]) {
-        let row = Hosted::new(key, self);
-        assert_eq!(encode(&decode::<Hosted<Self>>(&encode(&row)).unwrap()), encode(&row));
-        written.0.push((Hosted::<Self>::TABLE as u8, row.key(), encode(&row)));
+/// A value that was stored as a variant of a release after 0.2.0.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Added<T>(T);
+
+/// The table, the key and the value of each row.
+type OldRows = Vec<(u8, Vec<u8>, Vec<u8>)>;
+
+/// Today's rows. Old ones are loaded as they are read.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "OldRows")]
+struct Written(OldRows);
+
+impl From<OldRows> for Written {
+    fn from(stored: OldRows) -> Self {
+        let mut rows = Vec::new();
+        for (table, key, value) in stored {
+            let mut put = |table, key: &[u8], value| rows.push((table, key.to_vec(), value));
+            match old::is_old(&value) {
+                true => load_row(&RawRows::default(), table, &key, &value, &mut put).unwrap(),
+                false => put(table, &key, value),
+            }
+        }
+        Self(rows)
     }
 }
 
-impl<A: AddedRow> PutInto for A {}
+trait PutInto: KeyedRow {
+    fn put_into(self, written: &mut Written, key: &[u8]) {
+        let row = Keyed { key: key.to_vec(), row: self };
+        written.0.push((Self::TABLE as u8, row.key(), record::encode(&row)));
+    }
+}
+
+impl<R: KeyedRow> PutInto for R {}

@@ -14,20 +14,21 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
+use strongroom_domain::access::ComputerFacts;
 use strongroom_domain::command::Reply;
 use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::keys::rotation::keys_of;
-use strongroom_domain::latest::ComputerFacts;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::salvage::LastEnding;
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord};
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Row, RowsExt as _, StateError, StateExt as _, Table};
 use strongroom_rows::{Tables, TablesMut};
 use strongroom_values::ids::{LogPosition, Timestamp};
 
 use crate::levels::{LEVEL_OF_0_4, raise_level, stored_level};
+use crate::load::load_row;
 
 /// Encoded rows, by table and key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -36,6 +37,18 @@ pub(super) struct RawRows(BTreeMap<(u8, Vec<u8>), Bytes>);
 impl RawRows {
     pub fn all<R: Row>(&self) -> Vec<R> {
         self.rows(&[], None, usize::MAX).unwrap()
+    }
+
+    /// Today's rows for these old ones.
+    pub fn loaded(&self) -> Self {
+        let mut rows = BTreeMap::new();
+        for ((table, key), value) in &self.0 {
+            let mut put = |table, key: &[u8], value: Vec<u8>| {
+                assert!(rows.insert((table, key.to_vec()), value.into()).is_none())
+            };
+            load_row(self, *table, key, value, &mut put).unwrap();
+        }
+        Self(rows)
     }
 
     fn of_tables(&self, is_wanted: impl Fn(u8) -> bool) -> Vec<(&(u8, Vec<u8>), &Bytes)> {
@@ -114,8 +127,8 @@ impl Case {
             level: FeatureLevel(head[2].parse().unwrap()),
             at: Timestamp(head[3].parse().unwrap()),
             position: LogPosition { term: 1, index: head[4].parse().unwrap() },
-            before,
-            by_0_4,
+            before: before.loaded(),
+            by_0_4: by_0_4.loaded(),
             gets,
         }
     }

@@ -25,7 +25,7 @@ use strongroom_domain::access::approvals::reveal::{Approval, DecideApproval, Use
 use strongroom_domain::access::credentials::enrolment::{
     DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope,
 };
-use strongroom_domain::access::credentials::source::{SessionGeneration, Source};
+use strongroom_domain::access::credentials::source::{RecordedSource, SessionGeneration};
 use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
 use strongroom_domain::access::names::MachineName;
 use strongroom_domain::audit::journal::{
@@ -41,7 +41,6 @@ use strongroom_domain::command::{
     Reveal, Revealed, ReviewedMachine, SalvageOutcome, SalvagedKey, SetPolicy, UploadOutcome,
 };
 use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
-use strongroom_domain::latest::{self, StoredCommand};
 use strongroom_domain::machines::reported::Merged;
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::PolicyRecord;
@@ -62,9 +61,10 @@ use uuid::Uuid;
 
 use strongroom_store::applied::Applied;
 use strongroom_store::digest::{Digest, DigestValue};
-use strongroom_store::format::{FormatError, Payload, VERSION, decode, encode};
+use strongroom_store::format::{FormatError, Payload, VERSION, decode, encode, record};
 
-use crate::OldEntry;
+use crate::entries::{self, OldCommand};
+use crate::{OldEntry, old};
 
 /// `name: hex`, one a line.
 const GOLDEN: [&str; 11] = [
@@ -94,13 +94,19 @@ fn stored(name: &str) -> Option<Vec<u8>> {
     GOLDEN.into_iter().flat_map(lines).find(|(found, _)| *found == name).map(|(_, bytes)| bytes)
 }
 
-/// The golden bytes decode to the value, and the value is still written as these bytes.
+/// The golden bytes decode to the value, which today's encoding keeps.
 #[track_caller]
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, value: &T) {
-    let written = data_encoding::HEXLOWER.encode(&encode(value));
-    let bytes = stored(name).unwrap_or_else(|| panic!("no golden line\n{name}: {written}"));
-    assert_eq!(decode::<T>(&bytes).unwrap(), *value, "{name}");
-    assert_eq!(written, data_encoding::HEXLOWER.encode(&bytes), "{name}");
+    let bytes = stored(name).unwrap_or_else(|| panic!("no golden line {name}"));
+    assert_eq!(old::testing::decode_vector::<T>(&bytes), *value, "{name}");
+    assert_eq!(record::decode::<T>(&record::encode(value)).unwrap(), *value, "{name}");
+}
+
+/// The golden bytes decode to the value, and the value is still written as these bytes.
+#[track_caller]
+fn check_fixed<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, value: &T) {
+    let bytes = stored(name).unwrap();
+    assert_eq!((&decode::<T>(&bytes).unwrap(), encode(value)), (value, bytes), "{name}");
 }
 
 fn position() -> LogPosition {
@@ -111,19 +117,19 @@ fn sealed() -> Sealed {
     Sealed { key_version: 2, nonce: [7; 12], ciphertext: vec![0xc0, 0xff, 0xee] }
 }
 
-fn command(action: Action) -> StoredCommand<'static> {
+fn command(action: Action) -> OldCommand {
     logged(&typed(action))
 }
 
 /// `command` as a log up to level 12 has it, with its credential as text.
-fn logged(command: &Command) -> StoredCommand<'static> {
-    let source = latest::Source::new(command.source.node, command.source.to_released().address);
-    Box::leak(Box::new(Command { source, ..command.clone() })).stored()
+fn logged(command: &Command) -> OldCommand {
+    let Command { request, at, by, source, action } = command.clone();
+    OldCommand { request, at, by, source: source.recorded(), action: (None, action) }
 }
 
 /// A log record with these commands, as releases up to 0.4.0 wrote it.
 fn old_record(commands: &[&Command]) -> Vec<u8> {
-    let encoded = commands.iter().map(|command| encode(&logged(command)));
+    let encoded = commands.iter().map(|command| old::testing::encode("Command", &logged(command)));
     let framed = encoded.flat_map(|bytes| [(bytes.len() as u32).to_le_bytes().to_vec(), bytes].concat());
     [1, 1].into_iter().chain(framed).collect()
 }
@@ -133,8 +139,8 @@ fn typed(action: Action) -> Command {
         request: RequestId(Uuid::from_u128(0x11)),
         at: Timestamp(1_700_000_000_000),
         by: "spiffe://acme/helpdesk/d01".parse().unwrap(),
-        source: Source { node: 2, address: "192.0.2.7".to_owned() }.into(),
-        action: action.into(),
+        source: RecordedSource { node: 2, address: "192.0.2.7".to_owned() }.into(),
+        action,
     }
 }
 
@@ -184,7 +190,7 @@ fn variants_of<T: DeserializeOwned>() -> BTreeSet<String> {
         .filter(|name| !corrections::PINNED.contains(name) && !retention::PINNED.contains(name))
         .filter(|name| !invitations::PINNED.contains(name) && !lineage::PINNED.contains(name))
         .filter(|name| !revocation::PINNED.contains(name) && !notify::PINNED.contains(name))
-        .filter(|name| !recipients::PINNED.contains(name))
+        .filter(|name| !recipients::PINNED.contains(name) && !growth::PINNED.contains(name))
         .map(ToString::to_string)
         .collect()
 }
@@ -225,7 +231,7 @@ fn degraded_reveal() -> DegradedReveal {
         request: RequestId(Uuid::from_u128(0x11)),
         at: Timestamp(1_700_000_000_000),
         by: asked_by(),
-        source: Source { node: 2, address: "192.0.2.7".to_owned() },
+        source: RecordedSource { node: 2, address: "192.0.2.7".to_owned() },
         key_id: key_id(),
         machine: Some(machine()),
         user: Some(r"CORP\d01".parse().unwrap()),
@@ -468,7 +474,7 @@ fn rows_of_every_table_keep_decoding() {
     rows.check("row request-slot", &slot);
     rows.check("row departed-node", &DepartedNode { id: 2, at: Timestamp(7) });
     rows.check("row reseal", &reseal_record());
-    let level = FeatureLevelRecord { level: FeatureLevel(2), raised_at: Timestamp(7) };
+    let level = FeatureLevelRecord { level: FeatureLevel(2), raised_at: Timestamp(7), proofs_since: None };
     rows.check("row feature-level", &level);
     rows.check(
         "row reconciled",
@@ -493,6 +499,7 @@ fn rows_of_every_table_keep_decoding() {
         expires_at: Timestamp(9),
         granted_by: Some(olga),
         asked_again: 12,
+        overruled: None,
     };
     rows.check("row approval", &approval);
     let used = UsedApproval { approval: RequestId(Uuid::from_u128(0x12)), audit_sequence: 13 };
@@ -563,9 +570,9 @@ fn audit_record(event: AuditEvent) -> AuditRecord {
         previous: [5; 32],
         at: Timestamp(9),
         by: "spiffe://acme/operator/ops".parse().unwrap(),
-        source: Source { node: 1, address: String::new() },
+        source: RecordedSource { node: 1, address: String::new() },
         position: position(),
-        event: event.into(),
+        event,
     }
 }
 
@@ -729,11 +736,21 @@ fn entries_of_journals_keep_decoding() {
         ("journal entry approval-asked", JournalEvent::ApprovalAsked(degraded_ask())),
         ("journal entry approval-decided", JournalEvent::ApprovalDecided(degraded_decision())),
     ];
+    // The earlier release must be able to read the journal until the cut-over.
+    for (name, what) in entries.clone() {
+        check_fixed(name, &JournalEntry { what, ..journal_entry() });
+    }
     check_every(entries, |what| JournalEntry { what, ..journal_entry() });
 }
 
 fn request_row(reply: Reply) -> RequestRow {
-    RequestRow { request: RequestId(Uuid::from_u128(0x11)), digest: [6; 32], reply }
+    RequestRow {
+        request: RequestId(Uuid::from_u128(0x11)),
+        digest: [6; 32],
+        reply,
+        denial: None,
+        is_for_other_user: false,
+    }
 }
 
 #[test]
@@ -819,8 +836,8 @@ fn the_header_of_a_snapshot_and_the_state_of_the_database_keep_decoding() {
         rows: 9,
         bytes: 10_000,
     };
-    check("applied", &applied);
-    check("applied nothing", &Applied::default());
+    check_fixed("applied", &applied);
+    check_fixed("applied nothing", &Applied::default());
 }
 
 #[test]
@@ -850,7 +867,7 @@ fn log_records_keep_decoding_without_touching_what_they_carry() {
 fn what_must_be_refused_is_refused_for_its_reason() {
     let mut seen = 0;
     for (expected, bytes) in lines(REFUSED) {
-        let kind = match decode::<StoredCommand<'_>>(&bytes).unwrap_err() {
+        let kind = match entries::decode(&bytes).unwrap_err() {
             FormatError::Malformed(_) => "malformed",
             FormatError::Newer { .. } => "newer",
             FormatError::Oversize => "oversize",
@@ -866,8 +883,8 @@ fn what_must_be_refused_is_refused_for_its_reason() {
 
 #[test]
 fn every_prefix_of_a_command_is_refused() {
-    let bytes = encode(&command(Action::Escrow(escrow())));
+    let bytes = old::testing::encode("Command", &command(Action::Escrow(escrow())));
     for length in 0..bytes.len() {
-        assert!(decode::<StoredCommand<'_>>(&bytes[..length]).is_err(), "{length} bytes");
+        assert!(entries::decode(&bytes[..length]).is_err(), "{length} bytes");
     }
 }

@@ -1,10 +1,10 @@
 //! The commands of an old log are executed by today's rules.
 
+use strongroom_domain::access::credentials::source::Credential;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::command::{Action, Command, Escrow, Reply, Reveal};
 use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
-use strongroom_domain::latest::Credential;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::features::FeatureLevel;
@@ -60,9 +60,9 @@ impl Tail {
 
     /// For each reveal in the audit trail, whether its key was shown.
     fn reveals(&self) -> Vec<bool> {
-        let events = self.rows.all::<AuditRecord>().into_iter().map(|record| record.event.into_released());
+        let events = self.rows.all::<AuditRecord>().into_iter().map(|record| record.event);
         let was_shown = |event| match event {
-            Some(AuditEvent::Reveal { denied, .. }) => Some(denied.is_none()),
+            AuditEvent::Reveal { denied, .. } => Some(denied.is_none()),
             _ => None,
         };
         events.filter_map(was_shown).collect()
@@ -78,7 +78,7 @@ fn a_whole_history_begins_at_todays_level_and_each_raise_keeps_its_audit_record(
     assert_eq!((tail.level, tail.state_of(1)), (FeatureLevel(12), Some(KeyState::Active)));
     let events = Vec::from_iter(tail.rows.all::<AuditRecord>().into_iter().map(|record| record.event));
     let raised = AuditEvent::FeatureLevelRaised { level: FeatureLevel(12) };
-    assert_eq!(events, [AuditEvent::ClusterInitialized.into(), raised.into()]);
+    assert_eq!(events, [AuditEvent::ClusterInitialized, raised]);
 }
 
 #[test]

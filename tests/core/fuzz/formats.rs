@@ -6,24 +6,28 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use strongroom_domain::access::approvals::reveal::{Approval, UsedApproval};
 use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
+use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::audit::journal::{JournalEntry, ReconciledEntry};
 use strongroom_domain::audit::{AuditRecord, Heads};
 use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
-use strongroom_domain::command::Reply;
 use strongroom_domain::command::requests::{RequestRow, RequestSlot};
+use strongroom_domain::command::{Action, Answer, Command};
 use strongroom_domain::compliance::exemption::ExemptionTally;
 use strongroom_domain::compliance::{CompliancePolicyRecord, Exemption};
 use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
-use strongroom_domain::latest::{Answer, StoredCommand};
 use strongroom_domain::machines::inventory::InventoryRecord;
 use strongroom_domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::PolicyRecord;
+use strongroom_domain::state::Row;
 use strongroom_domain::state::features::FeatureLevelRecord;
+use strongroom_domain::testing;
 use strongroom_node::raft::leader::Forwarded;
 use strongroom_store::applied::Applied;
 use strongroom_store::block::{self, Block, LAST_BOUND, Packer};
-use strongroom_store::format::{self, Payload, VALUE_MAX_BYTES};
+use strongroom_store::format::{self, Payload, VALUE_MAX_BYTES, record};
+use strongroom_upgrade::OldEntry;
+use strongroom_values::ids::{LogPosition, Role};
 
 use crate::{Bound, fuzz};
 
@@ -54,10 +58,25 @@ fn assert_round_trips<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes
     }
 }
 
+/// As [`assert_round_trips`], for a record.
+fn assert_record_round_trips<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) {
+    if let Ok(value) = record::decode::<T>(bytes) {
+        assert_eq!(record::decode::<T>(&record::encode(&value)).expect("it can be encoded"), value);
+    }
+}
+
+/// Today's encoding of a row that any release has stored.
+fn loaded<R: Row + PartialEq + Debug>(bytes: &[u8]) -> Option<Vec<u8>> {
+    let row = strongroom_upgrade::decode_row::<R>(bytes).ok()?;
+    let today = record::encode(&row);
+    assert_eq!(record::decode::<R>(&today).expect("what was decoded can be encoded"), row);
+    Some(today)
+}
+
 #[test]
 fn a_row_of_any_table_is_refused_or_round_trips() {
     macro_rules! each {
-        ($($row:ty),* $(,)?) => { |bytes: &[u8]| { $(assert_round_trips::<$row>(bytes);)* } };
+        ($($row:ty),* $(,)?) => { |bytes: &[u8]| [$(loaded::<$row>(bytes)),*] };
     }
     let check = each!(
         ClusterRecord,
@@ -81,7 +100,6 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         ReconciledEntry,
         ResealRecord,
         AuditRecord,
-        AuditRecord,
         RequestRow,
         RequestSlot,
         RevealTally,
@@ -93,7 +111,10 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         Exemption,
         CompliancePolicyRecord,
     );
-    fuzz("rows", 1_000, VALUE, golden(&["row "]), check);
+    let old = golden(&["row "]);
+    let today = Vec::from_iter(old.iter().flat_map(|bytes| check(bytes)).flatten());
+    fuzz("old rows", 1_000, VALUE, old, |bytes| drop(check(bytes)));
+    fuzz("rows", 1_000, VALUE, today, |bytes| drop(check(bytes)));
 }
 
 #[test]
@@ -105,19 +126,34 @@ fn a_log_record_is_refused_or_round_trips() {
             assert_eq!(payload.encode(), bytes);
         }
     });
-    let commands = golden(&["command "]);
-    fuzz("commands", 2_000, VALUE, commands, |bytes| {
-        assert_round_trips::<StoredCommand<'_>>(bytes);
+    fuzz("old commands", 2_000, VALUE, golden(&["command "]), |bytes| {
+        let entry = [&[1, 1][..], &(bytes.len() as u32).to_le_bytes(), bytes].concat();
+        OldEntry::of(LogPosition::default(), &entry)
+            .expect("it has that kind")
+            .collect(&mut Unapplied::default());
+    });
+    let actions = [testing::initialize(1), Action::Escrow(testing::escrow(1)), testing::reveal()];
+    let commands = actions.map(|action| record::encode(&testing::command(1, Role::Helpdesk, action)));
+    fuzz("commands", 2_000, VALUE, commands.into(), |bytes| {
+        assert_record_round_trips::<Command>(bytes);
         // As another node passes it on.
         drop(Forwarded::decode(bytes.to_vec().into()));
     });
-    let others = golden(&["reply ", "journal entry", "applied"]);
-    fuzz("replies, entries of a journal, where a state stands", 1_000, VALUE, others, |bytes| {
-        assert_round_trips::<Reply>(bytes);
-        assert_round_trips::<Answer>(bytes);
-        assert_round_trips::<JournalEntry>(bytes);
-        assert_round_trips::<Applied>(bytes);
-    });
+    let remembered =
+        golden(&["row request "]).into_iter().flat_map(|bytes| strongroom_upgrade::decode_row(&bytes));
+    let answers =
+        remembered.map(|row: RequestRow| record::encode(&Answer { reply: row.reply, denial: None }));
+    fuzz("answers", 1_000, VALUE, answers.collect(), assert_record_round_trips::<Answer>);
+    fuzz(
+        "entries of a journal, where a state stands",
+        1_000,
+        VALUE,
+        golden(&["journal entry", "applied"]),
+        |bytes| {
+            assert_round_trips::<JournalEntry>(bytes);
+            assert_round_trips::<Applied>(bytes);
+        },
+    );
 }
 
 #[test]
@@ -154,11 +190,18 @@ fn a_false_length_causes_no_large_allocation() {
             let check = |bytes: &[u8]| {
                 drop(format::decode::<Vec<u64>>(bytes));
                 drop(format::decode::<Vec<Vec<String>>>(bytes));
-                drop(format::decode::<KeyringRecord>(bytes));
-                drop(format::decode::<StoredCommand<'_>>(bytes));
+                drop(strongroom_upgrade::decode_row::<KeyringRecord>(bytes));
+                drop(strongroom_upgrade::decode_row::<MachineRecord>(bytes));
                 drop(Block::unpack(&bytes[1..]));
             };
             crate::bounded(VALUE, &bytes, check).unwrap();
         }
+    }
+    // The longest map, array, text and string of bytes, in each field of a command.
+    for (marker, field) in
+        [0xdf, 0xdd, 0xdb, 0xc6].into_iter().flat_map(|marker| (0..5).map(move |field| (marker, field)))
+    {
+        let bytes = [record::VERSION, 0x85, field, marker, 0xff, 0xff, 0xff, 0xff];
+        crate::bounded(VALUE, &bytes, |bytes| drop(record::decode::<Command>(bytes))).unwrap();
     }
 }

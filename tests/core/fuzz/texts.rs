@@ -14,7 +14,6 @@ use strongroom_domain::machines::reported::MachineReport;
 use strongroom_domain::policy::document::Policy;
 use strongroom_import as import;
 use strongroom_import::{ImportDefaults, ImportFormat, LINE_MAX_BYTES};
-use strongroom_store::format;
 use strongroom_trail::line::link;
 use strongroom_values::ids::{ClusterName, Identity, KeyId, MachineId, UserName, VolumeId};
 use strongroom_values::secret::Secret;
@@ -119,7 +118,8 @@ fn reports() -> Vec<Vec<u8>> {
 #[test]
 fn a_line_of_an_export_is_refused_or_not_genuine_or_reads_back() {
     let lines = crate::formats::golden(&["row audit "]);
-    let lines = lines.iter().map(|bytes| format::decode::<AuditRecord>(bytes).unwrap().line());
+    let lines =
+        lines.iter().map(|bytes| strongroom_upgrade::decode_row::<AuditRecord>(bytes).unwrap().line());
     let lines: Vec<Vec<u8>> = lines.map(String::into_bytes).collect();
     let whole: Vec<Vec<u8>> = lines.clone();
     fuzz("lines of an export", 1_500, SMALL, lines, |bytes| {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::future::join;
 use openraft::AsyncRuntime as _;
 use strongroom_domain::command::{Action, Command, Reply};
-use strongroom_domain::state::growth::Grown;
 use strongroom_node::raft::Committed;
 use strongroom_values::ids::NodeId;
 
@@ -66,7 +65,7 @@ impl Clients {
     async fn escrow_key(&self, at: NodeId, number: u64) -> bool {
         let request = self.request();
         let mut command = sample::escrow(request, number);
-        let Grown::Released(Action::Escrow(escrow)) = &mut command.action else { unreachable!("it is one") };
+        let Action::Escrow(escrow) = &mut command.action else { unreachable!("it is one") };
         escrow.sealed.key_version = self.key_version.load(Ordering::Relaxed);
         if number % 2 == 1 {
             escrow.key_id_given = false;
@@ -98,7 +97,7 @@ impl Clients {
         let number = self.world.draw(self.keys.load(Ordering::Relaxed) + 1);
         let reason = format!("request {request}");
         let mut command = sample::reveal(request, number);
-        let Grown::Released(Action::Reveal(reveal)) = &mut command.action else { unreachable!("it is one") };
+        let Action::Reveal(reveal) = &mut command.action else { unreachable!("it is one") };
         reveal.reason.clone_from(&reason);
         self.world.oracle().asked(&reason);
         let Some(committed) = self.send(at, command).await else { return };

@@ -8,7 +8,6 @@ use strongroom_domain::command::{Escrowed, Revealed};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows;
-use strongroom_domain::state::growth::Grown;
 use strongroom_node::raft::Committed;
 use strongroom_values::ids::{KeyId, Timestamp};
 use strongroom_values::sealed::Fingerprint;
@@ -140,7 +139,7 @@ fn is_a_repeat(one: Timestamp, other: Timestamp) -> bool {
 fn of_reveals(records: &[AuditRecord]) -> BTreeMap<&str, Vec<&AuditRecord>> {
     let mut reveals = BTreeMap::<_, Vec<_>>::new();
     for record in records {
-        if let Grown::Released(AuditEvent::Reveal { reason, denied: None, .. }) = &record.event {
+        if let AuditEvent::Reveal { reason, denied: None, .. } = &record.event {
             reveals.entry(reason.as_str()).or_default().push(record);
         }
     }

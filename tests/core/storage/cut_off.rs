@@ -73,7 +73,7 @@ async fn an_ending_that_is_cut_off_is_saved_unless_it_would_be_refused() {
     ];
     for (index, (role, action)) in (last.index + 1..).zip(entries) {
         let mut command = sample::escrow(index, 9);
-        (command.by.role, command.by.name, command.action) = (role, "1".to_owned(), action.into());
+        (command.by.role, command.by.name, command.action) = (role, "1".to_owned(), action);
         node.append(LogPosition { term: 1, index }, &[&command]).await;
     }
     node.storage.log_store().truncate_after(Some(log_id(last))).await.unwrap();

@@ -58,7 +58,7 @@ impl RowSink for Gate {
             self.go_on.recv_timeout(PATIENCE).unwrap();
         }
         match table {
-            _ if table == Table::Key as u8 => self.keys.push(format::decode(value).unwrap()),
+            _ if table == Table::Key as u8 => self.keys.push(format::record::decode(value).unwrap()),
             _ => self.others += 1,
         }
         Ok(())
@@ -196,7 +196,7 @@ struct Writing {
 impl RowSink for Writing {
     fn take(&mut self, table: u8, _: &[u8], value: &[u8]) -> Result<(), StoreError> {
         if table == Table::Key as u8 {
-            self.keys.push(format::decode::<KeyRecord>(value).unwrap().id);
+            self.keys.push(format::record::decode::<KeyRecord>(value).unwrap().id);
         }
         // Before, between and after the rows there are.
         let number = self.next * 37 % 1_000;

@@ -5,10 +5,9 @@ use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom_domain::command::{Action, Command};
-use strongroom_domain::state::growth::Grown;
 use strongroom_node::disk::journal::{Journal, JournalError};
 use strongroom_replication::storage::StorageOptions;
 use strongroom_store::directory::DataDir;
@@ -87,7 +86,7 @@ fn reveal() -> DegradedReveal {
         request: RequestId(Uuid::from_u128(1)),
         at: Timestamp(1),
         by: "spiffe://acme/helpdesk-advanced/desk1".parse().unwrap(),
-        source: Source { node: 1, address: "192.0.2.7:4000".to_owned() },
+        source: RecordedSource { node: 1, address: "192.0.2.7:4000".to_owned() },
         key_id: KeyId(Uuid::from_u128(2)),
         machine: Some("PC-0001".parse().unwrap()),
         user: None,
@@ -165,7 +164,7 @@ async fn a_power_cut_during_a_large_flush_loses_nothing() {
 /// An escrow whose secret takes this many `bytes` in the database.
 fn incompressible(number: u64, bytes: u64) -> Command {
     let mut command = sample::escrow(number, number);
-    let Grown::Released(Action::Escrow(escrow)) = &mut command.action else { unreachable!() };
+    let Action::Escrow(escrow) = &mut command.action else { unreachable!() };
     let noise = |place| BuildHasherDefault::<DefaultHasher>::new().hash_one((number, place)).to_be_bytes();
     escrow.sealed.ciphertext = (0..bytes / 8).flat_map(noise).collect();
     command

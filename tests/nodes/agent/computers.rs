@@ -1,7 +1,6 @@
 //! Computers with the certificates of AD CS: RSA, an empty subject, and one DNS name. The domain's tests cover the rules.
 
 use strongroom_local_cluster::ClusterPlan;
-use strongroom_protocol::proto::StatusResponse;
 
 use super::device::*;
 use crate::common::*;

@@ -69,11 +69,7 @@ pub async fn lose_all(test: &mut TestCluster) {
 }
 
 async fn events(test: &TestCluster) -> Vec<AuditEvent> {
-    trail::audit_after(test, 1, ChainHead::default())
-        .await
-        .into_iter()
-        .filter_map(|record| record.event.released().cloned())
-        .collect()
+    trail::audit_after(test, 1, ChainHead::default()).await.into_iter().map(|record| record.event).collect()
 }
 
 /// The finished backups in a folder, the newest last.

@@ -154,9 +154,9 @@ async fn an_interrupted_restore_serves_nothing_until_it_is_repeated() {
         assert_eq!(done(&test, "key show node-1/data --identity offline-identity.txt")["opened"], 3);
     }
 
-    // The node's own identity serves too. Root restores for the user of the service.
+    // The node's own identity serves too, also under its old name. Root restores for the user of the service.
     fs::remove_dir_all(&data).and_then(|()| fs::create_dir(&data)).expect("emptied");
-    fs::copy(test.dir.path().join("disk-1/node.key"), data.join("node.key")).expect("copied");
+    fs::copy(test.dir.path().join("disk-1/identity.key"), data.join("node.key")).expect("copied");
     let is_root = chown(&data, Some(4_242), None).is_ok();
     done(&test, "restore saved --config node-1/node.toml --identity node-1/data/node.key --yes");
     for name in ["lock", "log", "node.key", "storage.json"].into_iter().filter(|_| is_root) {

@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom_client::{Client, ClientError, ClientOptions, Preference};
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
-use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest, Selector, Validity};
 use strongroom_protocol::tls::{ExpectedPeer, Tls, TlsPaths};
 use strongroom_values::ids::{NodeId, Role};

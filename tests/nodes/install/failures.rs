@@ -32,10 +32,10 @@ fn an_installation_that_fails_at_any_file_is_undone() {
 #[test]
 fn an_upgrade_is_refused_while_the_level_of_an_old_release_is_held() {
     let root = Root::with_older_release();
-    let config = root.at("/etc/strongroom/node.toml");
-    fs::write(&config, "[upgrade]\nhold_feature_level = 14\n").unwrap();
+    let config = "/etc/strongroom/node.toml";
+    root.write(config, "[upgrade]\nhold_feature_level = 14\n");
     root.assert_fails("install", 5, "It is a cut-over");
-    fs::write(&config, "[upgrade]\n# hold_feature_level = 14\nhold_feature_level = 15\n").unwrap();
+    root.write(config, "[upgrade]\n# hold_feature_level = 14\nhold_feature_level = 15\n");
     assert!(!root.planned("replace-file").is_empty());
 }
 

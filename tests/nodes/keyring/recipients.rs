@@ -188,7 +188,7 @@ async fn a_replaced_offline_identity_opens_no_later_backup() {
     assert_eq!(listed["recipients"].as_array().map(Vec::len), Some(1));
 
     let records = trail::audit_after(&site.test, 1, ChainHead::default()).await;
-    let events = records.into_iter().filter_map(|record| record.event.released().cloned());
+    let events = records.into_iter().map(|record| record.event);
     let events: Vec<_> = events.filter(|event| format!("{event:?}").starts_with("Recipient")).collect();
     let asked_by = "spiffe://test/officer/ann".parse().expect("an identity");
     assert_eq!(

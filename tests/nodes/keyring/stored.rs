@@ -24,7 +24,7 @@ fn rows<R: Row>(test: &TestCluster, node: NodeId) -> Vec<R> {
     let current = fs::read_to_string(base.join("current")).expect("a base is in use");
     let rows = StoppedDatabase::open(&base.join(current.trim())).rows();
     let rows = rows.into_iter().filter(|(key, _)| key[0] == R::TABLE as u8);
-    rows.map(|(_, value)| format::decode(&value).expect("a row")).collect()
+    rows.map(|(_, value)| format::record::decode(&value).expect("a row")).collect()
 }
 
 /// What a stopped node holds, and what it can open with.

@@ -10,7 +10,6 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use strongroom_domain::access::disclosure::REPEAT_MAX_MS;
 use strongroom_domain::audit;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::state::growth::Grown;
 use strongroom_local_cluster::{ClusterPlan, Layout, NODES_MAX, NodePlan};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::NodeId;
@@ -291,7 +290,7 @@ impl Trial {
 fn is_split_by_a_clock(records: &[AuditRecord], reason: &str) -> bool {
     let is_copy = |record: &&AuditRecord| shown(slice::from_ref(record)).contains_key(reason);
     let shown_at = |record: &AuditRecord| match &record.event {
-        Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) => reveal.at.min(record.at).0,
+        AuditEvent::RevealReconciled { reveal, .. } => reveal.at.min(record.at).0,
         _ => record.at.0,
     };
     let times: Vec<u64> = records.iter().filter(is_copy).map(shown_at).collect();

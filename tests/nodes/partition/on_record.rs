@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::audit;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::FindRequest;
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{Identity, KeyId, NodeId};
@@ -95,17 +94,17 @@ fn of_reveals(records: &[AuditRecord]) -> BTreeMap<String, Vec<Record>> {
     for AuditRecord { sequence, by, source, event, .. } in records {
         let sequence = *sequence;
         let (reason, record) = match event {
-            Grown::Released(AuditEvent::Reveal { key_id: key, reason, denied, .. }) => {
+            AuditEvent::Reveal { key_id: key, reason, denied, .. } => {
                 let was_shown = denied.is_none();
                 let (key, by, at) = (*key, by.clone(), source.node);
                 (reason, Record { sequence, key, by, at, was_shown })
             }
-            Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) => {
+            AuditEvent::RevealReconciled { reveal, .. } => {
                 let (key, by, at) = (reveal.key_id, reveal.by.clone(), reveal.source.node);
                 let was_shown = reveal.was_shown();
                 (&reveal.reason, Record { sequence, key, by, at, was_shown })
             }
-            Grown::Released(AuditEvent::EscrowConflict { .. }) => {
+            AuditEvent::EscrowConflict { .. } => {
                 panic!("nothing was escrowed in two ways: {event:?}")
             }
             _ => continue,

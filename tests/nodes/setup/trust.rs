@@ -9,13 +9,12 @@ use strongroom_config::Config;
 use strongroom_node::seal::NodeKey;
 use strongroom_node::server::{credential, load_tls};
 use strongroom_protocol::proto::peer::{DescribeRequest, ReadIndexRequest};
-use strongroom_protocol::tls::ca::is_root_certificate;
 use strongroom_protocol::tls::{CertificateFacts, ExpectedPeer};
 use strongroom_replication::network::peers::Peers;
 use strongroom_replication::types::Member;
 
 use super::authority::{YEAR_SECONDS, wait_until};
-use super::host::{Host, done, printed, text};
+use super::host::{Host, done, text};
 use crate::common::{failure, needs, run};
 use crate::nemesis::shim::Shim;
 

@@ -1,30 +1,13 @@
 //! Approvals that are asked for, granted and used without a quorum.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::process::Command;
-use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
 use serde_json::Value;
-use strongroom_client::{Client, ClientError, RecoveredKey};
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::audit::journal::degraded::PendingEntries;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::state::growth::Grown;
-use strongroom_node::disk::journal::{Journal, JournalError};
-use strongroom_protocol::proto::membership_change::Change;
-use strongroom_protocol::proto::replace_member::Replacement;
-use strongroom_protocol::proto::{
-    Consistency, FindRequest, MembershipChange, RemoveMember, ReplaceMember, StatusResponse,
-};
-use strongroom_store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
-use strongroom_trail::ChainHead;
-use strongroom_values::ids::{JournalPlace, LogPosition, NodeId, RequestId, Timestamp};
+use strongroom_domain::audit::AuditEvent;
+use strongroom_protocol::proto::Consistency;
+use strongroom_values::ids::NodeId;
 
 use super::{approvals, asked_for, escrow, set_policy};
-use crate::common::steps::signal;
 use crate::common::trail::*;
 use crate::common::*;
 
@@ -125,7 +108,7 @@ async fn an_approval_at_a_lone_survivor_is_used_and_audited_once() {
         assert_eq!(entries, expected.map(|says| (1, says)), "node {node}");
         assert_eq!(shown(&records), BTreeMap::from([("roof on fire".to_owned(), 1)]));
         let refused = records.iter().filter(|record| {
-            matches!(&record.event, Grown::Released(AuditEvent::ApprovalRefused { approval, .. }) if approval.to_string() == again)
+            matches!(&record.event, AuditEvent::ApprovalRefused { approval, .. } if approval.to_string() == again)
         });
         assert_eq!(refused.count(), 1, "node {node}: what was tried after the heal is on record as well");
     }

@@ -2,29 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::process::Command;
-use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
-use serde_json::Value;
-use strongroom_client::{Client, ClientError, RecoveredKey};
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::audit::journal::degraded::PendingEntries;
 use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::state::growth::Grown;
 use strongroom_node::disk::journal::{Journal, JournalError};
-use strongroom_protocol::proto::membership_change::Change;
-use strongroom_protocol::proto::replace_member::Replacement;
-use strongroom_protocol::proto::{
-    Consistency, FindRequest, MembershipChange, RemoveMember, ReplaceMember, StatusResponse,
-};
-use strongroom_store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
-use strongroom_trail::ChainHead;
-use strongroom_values::ids::{JournalPlace, LogPosition, NodeId, RequestId, Timestamp};
+use strongroom_protocol::proto::{FindRequest, StatusResponse};
+use strongroom_values::ids::{LogPosition, RequestId, Timestamp};
 
 use super::escrow;
-use crate::common::steps::signal;
 use crate::common::trail::*;
 use crate::common::*;
 
@@ -184,7 +170,7 @@ fn degraded(number: u128) -> DegradedReveal {
         request: RequestId(uuid::Uuid::from_u128(number)),
         at: Timestamp(1),
         by: "spiffe://test/helpdesk-advanced/desk".parse().expect("an identity"),
-        source: Source { node: 1, address: String::new() },
+        source: RecordedSource { node: 1, address: String::new() },
         key_id: key(1),
         machine: Some(deposit(1).machine),
         user: None,

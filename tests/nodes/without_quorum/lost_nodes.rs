@@ -1,27 +1,16 @@
 //! The journals of nodes that are lost, removed or replaced.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use serde_json::Value;
-use strongroom_client::{Client, ClientError, RecoveredKey};
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::audit::journal::degraded::PendingEntries;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::state::growth::Grown;
-use strongroom_node::disk::journal::{Journal, JournalError};
+use strongroom_domain::audit::AuditEvent;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
-use strongroom_protocol::proto::{
-    Consistency, FindRequest, MembershipChange, RemoveMember, ReplaceMember, StatusResponse,
-};
+use strongroom_protocol::proto::{FindRequest, MembershipChange, RemoveMember, ReplaceMember};
 use strongroom_store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
 use strongroom_trail::ChainHead;
-use strongroom_values::ids::{JournalPlace, LogPosition, NodeId, RequestId, Timestamp};
+use strongroom_values::ids::NodeId;
 
 use super::{approvals, asked_for, escrow, set_policy};
 use crate::common::steps::signal;
@@ -79,7 +68,7 @@ async fn a_removed_node_hands_over_the_reveals_of_a_lost_node() {
     let records = audit_of(&test, 1).await;
     assert_eq!(shown(&records), BTreeMap::from([("told".to_owned(), 1)]));
     let decided_by = records.iter().find_map(|record| match &record.event {
-        Grown::Released(AuditEvent::RevealReconciled { reveal, .. }) => Some(reveal.source.node),
+        AuditEvent::RevealReconciled { reveal, .. } => Some(reveal.source.node),
         _ => None,
     });
     assert_eq!(decided_by, Some(4));

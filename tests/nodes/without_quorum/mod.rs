@@ -7,30 +7,11 @@ mod lost_nodes;
 mod outages;
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::process::Command;
-use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
 use serde_json::Value;
-use strongroom_client::{Client, ClientError, RecoveredKey};
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::audit::journal::degraded::PendingEntries;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::state::growth::Grown;
-use strongroom_node::disk::journal::{Journal, JournalError};
-use strongroom_protocol::proto::membership_change::Change;
-use strongroom_protocol::proto::replace_member::Replacement;
-use strongroom_protocol::proto::{
-    Consistency, FindRequest, MembershipChange, RemoveMember, ReplaceMember, StatusResponse,
-};
-use strongroom_store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
-use strongroom_trail::ChainHead;
-use strongroom_values::ids::{JournalPlace, LogPosition, NodeId, RequestId, Timestamp};
+use strongroom_values::ids::{JournalPlace, NodeId};
 
-use crate::common::steps::signal;
-use crate::common::trail::*;
 use crate::common::*;
 
 async fn escrow(test: &TestCluster, nodes: &[NodeId], keys: std::ops::Range<u64>) {
@@ -45,10 +26,8 @@ fn approvals(records: &[AuditRecord]) -> BTreeMap<JournalPlace, (usize, String)>
     let mut found: BTreeMap<JournalPlace, (usize, String)> = BTreeMap::new();
     for record in records {
         let (place, says) = match &record.event {
-            Grown::Released(AuditEvent::ApprovalAskReconciled { place, ask }) => {
-                (place, format!("asked {}", ask.approval))
-            }
-            Grown::Released(AuditEvent::ApprovalDecisionReconciled { place, decision }) => {
+            AuditEvent::ApprovalAskReconciled { place, ask } => (place, format!("asked {}", ask.approval)),
+            AuditEvent::ApprovalDecisionReconciled { place, decision } => {
                 let outcome = match (&decision.denied, decision.granted) {
                     (Some(_), _) => "denied",
                     (None, true) => "granted",
@@ -56,7 +35,7 @@ fn approvals(records: &[AuditRecord]) -> BTreeMap<JournalPlace, (usize, String)>
                 };
                 (place, format!("{outcome} {}", decision.approval))
             }
-            Grown::Released(AuditEvent::RevealReconciled { place, reveal }) => {
+            AuditEvent::RevealReconciled { place, reveal } => {
                 let approval = reveal.approval.map(|approval| approval.to_string()).unwrap_or_default();
                 (place, format!("shown {approval}"))
             }

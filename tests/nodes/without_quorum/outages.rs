@@ -1,27 +1,15 @@
 //! Reveals at a lone survivor, across partitions and crashes.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
 use strongroom_client::{Client, ClientError, RecoveredKey};
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::audit::journal::degraded::PendingEntries;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::state::growth::Grown;
-use strongroom_node::disk::journal::{Journal, JournalError};
-use strongroom_protocol::proto::membership_change::Change;
-use strongroom_protocol::proto::replace_member::Replacement;
-use strongroom_protocol::proto::{
-    Consistency, FindRequest, MembershipChange, RemoveMember, ReplaceMember, StatusResponse,
-};
-use strongroom_store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
-use strongroom_trail::ChainHead;
-use strongroom_values::ids::{JournalPlace, LogPosition, NodeId, RequestId, Timestamp};
+use strongroom_domain::audit::AuditEvent;
+use strongroom_protocol::proto::FindRequest;
+use strongroom_values::ids::JournalPlace;
 
 use super::escrow;
 use crate::common::steps::signal;
@@ -137,9 +125,7 @@ async fn reveals_of_a_restarted_lone_survivor_are_audited_in_the_new_cluster() {
         let reconciled: Vec<_> = records
             .iter()
             .filter_map(|record| match &record.event {
-                Grown::Released(AuditEvent::RevealReconciled { place, reveal })
-                    if reveal.source.node == 1 =>
-                {
+                AuditEvent::RevealReconciled { place, reveal } if reveal.source.node == 1 => {
                     Some((place.sequence, reveal.clone(), record.at))
                 }
                 _ => None,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_agent::bitlocker::{Cluster, KnownKey};
 use strongroom_agent::{AgentError, AgentErrorKind, KeyStanding};
 use strongroom_client::Deposit;
-use strongroom_domain::latest::AgentReport;
+use strongroom_domain::compliance::agent::AgentReport;
 use strongroom_domain::machines::reported::ComplianceDocument;
 use strongroom_protocol::signed::Signed;
 use strongroom_protocol::signed::receipt::{EscrowStatement, Receipt};

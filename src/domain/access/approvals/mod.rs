@@ -30,8 +30,8 @@ use strongroom_values::tally::Slots;
 pub use self::request::{Listed, Request, RequestedAction};
 pub use super::records::control::is_on;
 use crate::policy::document::Policy;
-use crate::state::growth::AddedRow;
-use crate::state::{Rows, StateError};
+use crate::state::keyed::KeyedRow;
+use crate::state::{Rows, StateError, Table};
 
 /// Under two-person control, the reveals per person and day that need no approval, unless the policy sets its own
 /// limit.
@@ -52,8 +52,8 @@ pub struct UserChanges {
     pub slots: Slots,
 }
 
-impl AddedRow for UserChanges {
-    const TABLE: u8 = 161;
+impl KeyedRow for UserChanges {
+    const TABLE: Table = Table::UserChanges;
 }
 
 /// The days for which a computer must have been retired before it can be purged.

@@ -30,8 +30,8 @@ use crate::keys::{self, KeyRecord};
 use crate::machines::{self, MachineRecord};
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
-use crate::state::growth::AddedRow;
-use crate::state::{Rows, StateError};
+use crate::state::keyed::KeyedRow;
+use crate::state::{Rows, StateError, Table};
 
 /// The computers that `key` may open: its own, one that is being merged into it, and those with the same secret.
 pub(crate) fn opened_by(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<MachineRecord>, StateError> {
@@ -79,8 +79,8 @@ pub struct FormerLinks {
     pub patterns: Vec<String>,
 }
 
-impl AddedRow for FormerLinks {
-    const TABLE: u8 = 164;
+impl KeyedRow for FormerLinks {
+    const TABLE: Table = Table::FormerLinks;
 }
 
 impl FormerLinks {

@@ -16,8 +16,8 @@ use crate::access::records::labels::NAMES_MAX;
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
 use crate::policy;
-use crate::state::growth::AddedRow;
-use crate::state::{Rows, RowsExt as _, State, StateError};
+use crate::state::keyed::KeyedRow;
+use crate::state::{Rows, RowsExt as _, State, StateError, Table};
 
 /// Most stored requests.
 pub const REQUESTS_MAX: usize = 256;
@@ -86,8 +86,8 @@ pub struct Request {
     pub asked_index: Option<u64>,
 }
 
-impl AddedRow for Request {
-    const TABLE: u8 = 162;
+impl KeyedRow for Request {
+    const TABLE: Table = Table::SecondPerson;
 }
 
 /// One computer on the list of a request.
@@ -100,8 +100,8 @@ pub struct Listed {
     pub users: UserChange,
 }
 
-impl AddedRow for Listed {
-    const TABLE: u8 = 163;
+impl KeyedRow for Listed {
+    const TABLE: Table = Table::Listed;
 }
 
 /// How the users of a computer change.

@@ -6,9 +6,8 @@ use strongroom_values::refusal::Refusal;
 
 use crate::access::records::denial::Denial;
 use crate::policy::document::Policy;
-use crate::state::growth::AddedRow;
 use crate::state::rows::{joined, row};
-use crate::state::{Row as _, Rows, RowsExt as _, StateError, Table};
+use crate::state::{Row as _, Rows, RowsExt as _, StateError};
 
 /// Most reveals that can await approval at a time.
 pub const APPROVALS_MAX: usize = 1_000;
@@ -37,6 +36,10 @@ pub struct Approval {
     pub granted_by: Option<Identity>,
     /// How often the request was repeated while it waited.
     pub asked_again: u64,
+    /// The denial that the approver is asked to overrule. A request that is rebuilt from the trail or a journal lacks it, so
+    /// use [`Approval::overrules`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overruled: Option<Denial>,
 }
 
 impl Approval {
@@ -50,21 +53,11 @@ impl Approval {
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn overrules(&self, rows: &dyn Rows) -> Result<Option<Denial>, StateError> {
-        let is_stored = rows.row::<Self>(&self.key())?.is_some_and(|stored| stored.id == self.id);
-        Ok(Overruled::read(rows, &self.key())?.filter(|_| is_stored).map(|fields| fields.denial))
+        Ok(rows
+            .row::<Self>(&self.key())?
+            .filter(|stored| stored.id == self.id)
+            .and_then(|stored| stored.overruled))
     }
-}
-
-/// The added fields of an [`Approval`] that overrules a denial.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Overruled {
-    /// Why the key is not shown without approval.
-    pub denial: Denial,
-}
-
-impl AddedRow for Overruled {
-    const TABLE: u8 = Table::Approval as u8;
 }
 
 /// An approval that was used. Kept even after its audit record has expired: a node that was cut off may have used the

@@ -11,8 +11,8 @@ use strongroom_values::refusal::Refusal;
 use super::many::ManyRequest;
 use super::request::{Request, RequestedAction};
 use crate::access::credentials::invitations::ProfileRecord;
-use crate::access::credentials::latest::Source;
 use crate::access::credentials::setup::is_left_by_setup;
+use crate::access::credentials::source::Source;
 use crate::policy::is_second;
 use crate::state::{Rows, StateError};
 

@@ -3,9 +3,8 @@
 
 use strongroom_values::ids::DeviceId;
 
-use super::latest::{self, Credential};
 use crate::access::credentials::scope::Scope;
-use crate::access::credentials::source::{Source, Subject};
+use crate::access::credentials::source::{Credential, RecordedSource, Source, Subject};
 
 const DEVICE_MARK: &str = " device=";
 const PROFILE_MARK: &str = " profile=";
@@ -13,9 +12,9 @@ const PROFILE_MARK: &str = " profile=";
 const SCOPE_MARK: &str = " scope=";
 const SUBJECT_MARK: &str = " subject=";
 
-impl latest::Source {
+impl Source {
     /// With the credential as text.
-    pub fn to_released(&self) -> Source {
+    pub fn recorded(&self) -> RecordedSource {
         let source = self.without_credential();
         match &self.credential {
             Credential::Unstated | Credential::IssuedByHand | Credential::ServiceToken => source,
@@ -26,20 +25,20 @@ impl latest::Source {
     }
 
     /// The form in an audit record. A device or a profile is left out, so that programs of 0.1.0 can check its records.
-    pub(crate) fn for_audit(&self) -> Source {
-        self.subject().iter().fold(self.without_credential(), Source::with_subject)
+    pub(crate) fn for_audit(&self) -> RecordedSource {
+        self.subject().iter().fold(self.without_credential(), RecordedSource::with_subject)
     }
 
-    fn without_credential(&self) -> Source {
-        Source { node: self.node, address: self.address.clone() }
+    fn without_credential(&self) -> RecordedSource {
+        RecordedSource { node: self.node, address: self.address.clone() }
     }
 }
 
-impl Source {
+impl RecordedSource {
     /// Reads the credential. A text that names none stays a part of the address.
-    pub fn parsed(self) -> latest::Source {
+    pub fn parsed(self) -> Source {
         let credential = match (self.device(), self.profile(), self.subject(), self.scope()) {
-            (None, None, None, None) => return latest::Source::new(self.node, self.address),
+            (None, None, None, None) => return Source::new(self.node, self.address),
             (Some(device), ..) => Credential::Device(device),
             (_, Some(profile), ..) => Credential::Profile(profile),
             (.., subject, scope) => Credential::Account {
@@ -47,7 +46,7 @@ impl Source {
                 scope: Scope::stated(scope),
             },
         };
-        latest::Source::new(self.node, self.network_address()).with(credential)
+        Source::new(self.node, self.network_address()).with(credential)
     }
 
     /// The caller's network address alone.
@@ -109,7 +108,7 @@ impl Source {
     /// readers of the audit trail.
     #[must_use]
     pub fn without_rights(&self) -> Self {
-        self.clone().parsed().without_rights().to_released()
+        self.clone().parsed().without_rights().recorded()
     }
 
     fn credential(&self, mark: &str) -> Option<&str> {
@@ -130,7 +129,7 @@ mod tests {
     #[test]
     fn a_subject_cannot_pass_for_a_device() {
         let (source, device) =
-            (Source { node: 1, address: "192.0.2.7:4000".to_owned() }, DeviceId::of(b"key"));
+            (RecordedSource { node: 1, address: "192.0.2.7:4000".to_owned() }, DeviceId::of(b"key"));
         let subject = Subject::new("https://login.corp.example", &format!("a device={device}")).unwrap();
         let person = source.clone().with_subject(&subject);
         assert_eq!((person.subject(), person.device()), (Some(subject), None));

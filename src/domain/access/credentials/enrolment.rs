@@ -22,7 +22,7 @@ use strongroom_values::typed::lower;
 use crate::access::names::{CALLED_MAX, resolve};
 use crate::access::records::lookup;
 use crate::access::records::usage::Usage;
-use crate::state::growth::AddedRow;
+use crate::state::keyed::KeyedRow;
 use crate::state::rows::row;
 use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _, Table};
 
@@ -112,7 +112,7 @@ pub struct DeviceRecord {
     pub is_revoked: bool,
 }
 
-/// The added fields of the [`DeviceRecord`] of a name.
+/// The other devices of the name that a [`DeviceRecord`] has.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Namesakes {
@@ -122,8 +122,8 @@ pub struct Namesakes {
     pub vouched: Vec<DeviceId>,
 }
 
-impl AddedRow for Namesakes {
-    const TABLE: u8 = Table::Device as u8;
+impl KeyedRow for Namesakes {
+    const TABLE: Table = Table::Namesakes;
 }
 
 impl Namesakes {

@@ -7,13 +7,11 @@
 //! | [`setup`] | recognises the administrator's profile that `strongroom setup` creates |
 //! | [`revocation`] | the certificate revocation lists of external CAs |
 //! | [`scope`] | the groups of computers that a help desk is limited to |
-//! | [`latest`] | the origin and the credential of a request, as the rules use them |
-//! | [`source`] | the stored form of that origin, accounts at an identity provider, and portal sessions |
+//! | [`source`] | the origin and the credential of a request, accounts at an identity provider, and portal sessions |
 
 mod as_text;
 pub mod enrolment;
 pub mod invitations;
-pub mod latest;
 pub mod revocation;
 pub mod scope;
 pub mod setup;

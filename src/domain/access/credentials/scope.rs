@@ -15,10 +15,9 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Invalid, MachineId, Role};
 
 use super::invitations::ProfileRecord;
-use super::latest::{Credential, Source};
+use crate::access::credentials::source::{Credential, Source};
 use crate::access::records::undos::unit_awaits_undo;
 use crate::policy::document::Policy;
-use crate::policy::latest;
 use crate::policy::patterns::{MachinePatterns, PatternTargets};
 use crate::state::cache::Cache;
 use crate::state::{Rows, StateError, Table, Visibility};
@@ -142,8 +141,8 @@ impl Source {
     pub fn members(&self, rows: &dyn Rows) -> Result<Members, StateError> {
         let scope = self.scope(rows)?;
         Ok(if scope.is_limited() {
-            let policy = latest::Policy::in_force(rows)?;
-            scope.members_within(&policy, &policy.added.desk_groups)
+            let policy = crate::policy::lookup::policy(rows)?;
+            scope.members_within(&policy, &policy.desk_groups)
         } else {
             Members::default()
         })

@@ -14,9 +14,9 @@ use crate::access::credentials::scope::Members;
 use crate::access::records::denial::{Denial, Limit};
 use crate::machines::MachineRecord;
 use crate::policy;
-use crate::state::growth::AddedRow;
+use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::state::{Rows, RowsExt as _, StateError, Table};
 
 /// Most grants that are remembered.
 pub(crate) const GRANTS_MAX: usize = 64;
@@ -40,8 +40,8 @@ pub struct Wave {
     pub grants: Vec<(RequestId, Identity)>,
 }
 
-impl AddedRow for Wave {
-    const TABLE: u8 = 165;
+impl KeyedRow for Wave {
+    const TABLE: Table = Table::Wave;
 }
 
 impl Wave {

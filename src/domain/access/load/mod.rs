@@ -17,7 +17,7 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Usage;
 use crate::machines::MachineRecord;
 use crate::policy::PreparedUserRules;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, StateError};
 
 impl MachineAccess {

@@ -12,7 +12,7 @@ use crate::access::records::lookup;
 use crate::access::records::usage::Usage;
 use crate::keys::rotation::first_keys_of;
 use crate::machines;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 impl MachineLabel {

@@ -7,7 +7,7 @@ use strongroom_values::key_state::KeyState;
 use crate::access::computer::Computer;
 use crate::access::records::usage::Usage;
 use crate::keys::lookup;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Whether `machine` waits for a lost rename to be repeated, or for an officer's review.

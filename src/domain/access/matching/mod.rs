@@ -14,3 +14,6 @@ pub mod mixed_records;
 pub mod sources;
 pub(crate) mod split_records;
 pub(crate) mod stated_users;
+
+pub use self::split_records::SplitRecord;
+pub use self::stated_users::StatedUsers;

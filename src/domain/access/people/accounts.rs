@@ -16,8 +16,8 @@ use super::{NameSource, Person, STATED_NAMES_MAX, UserNames};
 use crate::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::machines::UserMachine;
 use crate::policy;
-use crate::state::growth::AddedRow;
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::state::keyed::KeyedRow;
+use crate::state::{Rows, RowsExt as _, StateError, Table};
 
 /// Most accounts in the mark of one person. A further account is recorded only once one of these is enabled.
 pub(crate) const ENDED_ACCOUNTS_MAX: usize = 8;
@@ -239,8 +239,8 @@ pub struct DirectoryRun {
     pub at: Timestamp,
 }
 
-impl AddedRow for DirectoryRun {
-    const TABLE: u8 = 171;
+impl KeyedRow for DirectoryRun {
+    const TABLE: Table = Table::DirectoryRun;
 }
 
 /// Finds out whether a person has any access to lose: a computer, a portal sign-in or a profile. Most disabled accounts

@@ -12,10 +12,9 @@ use uuid::Uuid;
 use super::Person;
 use super::accounts::EndedAccount;
 use crate::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
-use crate::access::credentials::latest::Credential;
 use crate::access::credentials::setup::profiles_of_setup;
-use crate::access::credentials::source::Subject;
-use crate::state::growth::AddedRow;
+use crate::access::credentials::source::{Credential, Subject};
+use crate::state::keyed::{Keyed, KeyedRow};
 use crate::state::{Row as _, Rows, RowsExt as _, State, StateError, Table};
 
 /// The name of the profile that `setup` creates if it does not know who is running it.
@@ -46,8 +45,8 @@ pub struct Disabled {
     pub spared_staff: Vec<String>,
 }
 
-impl AddedRow for Disabled {
-    const TABLE: u8 = Table::Person as u8;
+impl KeyedRow for Disabled {
+    const TABLE: Table = Table::Disabled;
 }
 
 impl Disabled {
@@ -97,8 +96,8 @@ pub struct FormerHolder {
     pub until: Timestamp,
 }
 
-impl AddedRow for FormerHolder {
-    const TABLE: u8 = 172;
+impl KeyedRow for FormerHolder {
+    const TABLE: Table = Table::FormerHolder;
 }
 
 impl FormerHolder {
@@ -154,7 +153,10 @@ impl FormerHolder {
         limit: usize,
     ) -> Result<Vec<(RequestId, Self)>, StateError> {
         let after = after.map(|digest| digest.row_key().to_vec());
-        let page = Self::list_with_keys(rows, &[], after.as_deref(), limit)?.into_iter();
+        let page = rows
+            .rows::<Keyed<Self>>(&[], after.as_deref(), limit)?
+            .into_iter()
+            .map(|Keyed { key, row }| (key, row));
         Ok(page.filter_map(|(key, holder)| Some((RequestId(Uuid::from_slice(&key).ok()?), holder))).collect())
     }
 }

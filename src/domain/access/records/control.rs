@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Identity, Timestamp};
 
-use crate::state::growth::AddedRow;
+use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, StateError, Table};
 
 /// The switch for two-person control. It is stored apart from the policy, because a script written for an older release
 /// replaces the whole policy, and would drop the switch.
@@ -20,8 +20,8 @@ pub struct Control {
     pub by: Identity,
 }
 
-impl AddedRow for Control {
-    const TABLE: u8 = 160;
+impl KeyedRow for Control {
+    const TABLE: Table = Table::Control;
 }
 
 /// Whether two-person control is on.

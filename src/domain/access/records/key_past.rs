@@ -1,4 +1,4 @@
-//! The added fields of a key: which computers it has left, and what imports have shown about the computer that it
+//! The past of a key: which computers it has left, and what imports have shown about the computer that it
 //! belongs to. `access::approvals::need` explains how a key keeps requiring approval after a move.
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::listings::{DEVICES_OF_KEY_MAX, Stated};
 use super::usage::WaitingTime;
 use crate::keys::KeyRecord;
-use crate::state::growth::AddedRow;
+use crate::state::keyed::KeyedRow;
 use crate::state::{Rows, StateError, Table};
 
 /// Most approval patterns that stay with one key, computer or name. One is enough to require approval, so further ones
@@ -18,7 +18,7 @@ pub(crate) const KEPT_PATTERNS_MAX: usize = 16;
 /// them.
 pub(crate) const FORMER_MACHINES_MAX: usize = 32;
 
-/// The added fields of a key that has moved, was taken out of use, or arrived before its user.
+/// The past of a key that has moved, was taken out of use, or arrived before its user.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyPast {
@@ -66,12 +66,12 @@ pub struct Joined {
     pub has_left: bool,
 }
 
-impl AddedRow for KeyPast {
-    const TABLE: u8 = Table::Key as u8;
+impl KeyedRow for KeyPast {
+    const TABLE: Table = Table::KeyPast;
 }
 
 impl KeyPast {
-    /// The added fields of `key`; empty if none are stored.
+    /// The past of `key`; empty if none is stored.
     pub fn of(rows: &dyn Rows, key: KeyId) -> Result<Self, StateError> {
         Ok(Self::read(rows, &key.row_key())?.unwrap_or_default())
     }

@@ -17,7 +17,7 @@
 //! | [`witnesses`], [`undos`] | the imports that support a fact, and whether they were undone |
 //! | [`renames`], [`lost_users`] | the renames and users that a restore has lost |
 //! | [`releases`] | when a person's name was released for reuse |
-//! | [`key_past`] | the added fields of a key, such as its former computers |
+//! | [`key_past`] | the past of a key, such as its former computers |
 //! | [`reason`], [`denial`] | why a person does or does not get a key, and why a request is denied |
 //! | [`control`] | the switch for two-person control |
 //! | [`lookup`] | the single-row reads that the lower layers need |

@@ -9,7 +9,7 @@ use strongroom_values::ids::{Timestamp, UserName};
 use super::assignments::Assignment;
 use crate::state::decision::Decision;
 use crate::state::features::FeatureLevelRecord;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, State, StateError};
 

@@ -11,7 +11,7 @@ use super::usage::Usage;
 use super::witnesses::SupportingImports;
 use crate::keys::sources::{ImportLog, KeySources};
 use crate::state::decision::Decision;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, State, StateError};
 
 impl SupportingImports {

@@ -13,7 +13,7 @@ use super::listings::{Listing, Stated};
 use super::lost_users::LostUser;
 use super::renames::Renames;
 use crate::state::Table;
-use crate::state::growth::AddedRow;
+use crate::state::keyed::KeyedRow;
 
 /// Most people of one device. The person with the oldest last sign-in is forgotten first, but never the primary user.
 pub const PEOPLE_MAX: usize = 256;
@@ -162,8 +162,8 @@ pub struct OfficerAssignment {
     pub devices: Vec<DeviceId>,
 }
 
-impl AddedRow for Usage {
-    const TABLE: u8 = Table::Access as u8;
+impl KeyedRow for Usage {
+    const TABLE: Table = Table::Usage;
 
     fn machine(&self) -> Option<&MachineId> {
         Some(&self.machine)

@@ -5,23 +5,21 @@ use strongroom_values::refusal::Refusal;
 
 use super::denials;
 use crate::access::approvals::request::Request;
-use crate::access::approvals::reveal::{
-    APPROVALS_MAX, Approval, DecideApproval, Overruled, UsedApproval, gone,
-};
+use crate::access::approvals::reveal::{APPROVALS_MAX, Approval, DecideApproval, UsedApproval, gone};
 use crate::access::approvals::second;
+use crate::access::records::denial::Denial;
 use crate::apply::control::consent;
 use crate::apply::{ApplyContext, ApplyError, requests};
-use crate::audit::AuditEvent;
 use crate::audit::journal::DegradedReveal;
+use crate::audit::{AuditEvent, AuditedDenial};
 use crate::command::{ApprovalAsked, Reply, Reveal};
 use crate::keys::KeyRecord;
-use crate::latest::{AuditFields, Denial};
 use crate::policy::Operation;
 use crate::policy::document::Policy;
 use crate::reports::lookup;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::number_key;
-use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// Stores a request for approval, unless too many are pending. The request replaces the same person's earlier request
 /// for the same key with another reason or user. It counts towards the limit of denials, because it reveals no key.
@@ -54,18 +52,14 @@ pub(crate) fn ask(
         expires_at: Timestamp(context.at.0 + u64::from(policy.approval.expires_minutes) * 60_000),
         granted_by: None,
         asked_again: 0,
+        overruled,
     };
-    // Delete the earlier request first, because overwriting it would keep its added fields, such as `Overruled`.
-    if context.state.row::<Approval>(&approval.key())?.is_some() {
-        delete(context, &approval);
-    }
     context.state.put(&approval);
-    overruled.into_iter().for_each(|denial| Overruled { denial }.put(context.state, &approval.key()));
     let Approval { id: approval, key_id, machine, user, reason, expires_at, .. } = approval;
     let sequence =
         context.audit(AuditEvent::ApprovalAsked { approval, key_id, machine, user, reason, expires_at });
     if overruled.is_some() {
-        AuditFields { denial: overruled }.put(context.state, &number_key(sequence));
+        AuditedDenial { denial: overruled }.put(context.state, &number_key(sequence));
     }
     denials::count(context)?;
     Ok(Ok(Reply::ApprovalAsked(ApprovalAsked { approval, expires_at })))

@@ -15,10 +15,8 @@ use crate::access::disclosure::{DENIALS_PER_HOUR_MAX, limit_denials};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
-use crate::latest::AddedEvent;
 use crate::policy::{Operation, is_second};
 use crate::reports::lookup;
-use crate::state::growth::Grown;
 use crate::state::{Row as _, StateError, StateExt as _};
 
 /// Refuses the request if its caller was denied too often within the last hour.
@@ -51,7 +49,7 @@ pub(crate) fn lift(context: &mut ApplyContext<'_>, name: &str) -> Result<Reply, 
         .into());
     }
     context.state.delete::<DenialTally>(&tally.key());
-    context.audit(Grown::Added(AddedEvent::BlockLifted { name }));
+    context.audit(AuditEvent::BlockLifted { name });
     requests::remember(context, Reply::Noted)
 }
 

@@ -11,7 +11,7 @@ use crate::access::records::releases::{self, NameDigest};
 use crate::apply::control::names::may_link;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX};
 use crate::machines::UserMachine;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// If a new `account` has names that are former names of other people, takes the names from those people and adds the

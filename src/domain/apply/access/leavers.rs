@@ -20,9 +20,8 @@ use crate::apply::control::import_limit::ChangePermit;
 use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
-use crate::latest::AddedEvent;
 use crate::policy::Operation;
-use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, State, StateError};
 
@@ -169,8 +168,7 @@ pub(crate) fn revoke_blocked_certificates(
     }
     // A salvage finds the mark through the name in this audit record, so audit a name that the person keeps.
     if let Some(kept) = person.names.iter().find(|entry| !names.contains(&entry.name)) {
-        context
-            .audit(Grown::Added(AddedEvent::AccountSwitched { name: kept.name.clone(), is_enabled: false }));
+        context.audit(AuditEvent::AccountSwitched { name: kept.name.clone(), is_enabled: false });
     }
     staff.iter().try_for_each(|name| people::end_sessions_and_requests(context, name))?;
     Ok(staff)
@@ -227,7 +225,7 @@ pub(crate) fn set_disabled(
 ) -> Result<BTreeSet<String>, StateError> {
     let is_enabled = mark.is_none();
     store_mark(context.state, person, mark);
-    context.audit(Grown::Added(AddedEvent::AccountSwitched { name: name.clone(), is_enabled }));
+    context.audit(AuditEvent::AccountSwitched { name: name.clone(), is_enabled });
     stopped_staff(context, &Vec::from_iter(person.names.iter().map(|entry| entry.name.clone())))
 }
 

@@ -44,7 +44,7 @@ use crate::machines::reported::MachineReport;
 use crate::machines::reported::record::credible_time;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 
 /// Most keys of one computer that are marked as shared with another computer. The oldest mark is dropped first. The

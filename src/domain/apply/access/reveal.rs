@@ -11,18 +11,19 @@ use strongroom_values::key_state::KeyState;
 use super::{approval, denials};
 use crate::access::approvals::reveal::Approval;
 use crate::access::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
+use crate::access::records::denial::Denial;
 use crate::apply::compliance::agents;
 use crate::apply::keys::{copies, rotation};
 use crate::apply::{ApplyContext, ApplyError, requests};
-use crate::audit::{AuditEvent, AuditRecord};
+use crate::audit::{AuditEvent, AuditRecord, AuditedDenial};
+use crate::command::requests::RequestRow;
 use crate::command::{Reply, Reveal, Revealed};
 use crate::keys::KeyRecord;
-use crate::latest::{AuditFields, Denial, RequestFields};
 use crate::machines::MachineRecord;
 use crate::policy::reason::check_reason;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::number_key;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
 
@@ -82,7 +83,7 @@ pub(crate) fn apply(
     if !is_denial_audited {
         let sequence = audit_reveal(context, reveal, reason, machine, Some(refusal.to_string()));
         if denial.is_some() {
-            AuditFields { denial }.put(context.state, &number_key(sequence));
+            AuditedDenial { denial }.put(context.state, &number_key(sequence));
         }
         if !is_no_fault {
             denials::count(context)?;
@@ -101,16 +102,12 @@ fn remembered_reply(
 ) -> Result<Option<Reply>, ApplyError> {
     let (shown, limit) = match requests::answered(context)? {
         Some(Reply::Repeatable(shown, limit)) => (shown, limit),
-
         // A grant without a limit is never repeated.
         Some(Reply::Revealed(_)) => return Ok(None),
         other => return Ok(other),
     };
-    let fields = RequestFields::read(context.state, &context.command.request.row_key())?;
-    let request = RevealRequest {
-        user: request.user.filter(|_| fields.is_none_or(|fields| !fields.is_for_other_user)),
-        ..*request
-    };
+    let row: RequestRow = context.state.required(&context.command.request.row_key())?;
+    let request = RevealRequest { user: request.user.filter(|_| !row.is_for_other_user), ..*request };
     Ok(limit.allows(context.state, &request, shown.position.index)?.then_some(Reply::Revealed(shown)))
 }
 
@@ -138,11 +135,9 @@ fn grant(
     copies::disclose(context, &key, context.at)?;
     agents::note_reveal(context, &key, context.at)?;
     let shown = Revealed { key_id, audit_sequence, at: context.at, position: context.position };
-    requests::remember(context, Reply::Repeatable(shown.clone(), limit))?;
-    if overruled.is_some_and(|denial| !matches!(denial, Denial::Limit { .. })) {
-        let fields = RequestFields { is_for_other_user: true, ..RequestFields::default() };
-        fields.put(context.state, &context.command.request.row_key());
-    }
+    let is_for_other_user = overruled.is_some_and(|denial| !matches!(denial, Denial::Limit { .. }));
+    let row = requests::row_of(context.command, Reply::Repeatable(shown.clone(), limit));
+    requests::put(context, &RequestRow { is_for_other_user, ..row })?;
     Ok(Reply::Revealed(shown))
 }
 
@@ -158,7 +153,7 @@ pub(crate) fn record_as_shown(context: &mut ApplyContext<'_>, reveal: &Reveal) -
         Some(Reply::Reconciled { audit_sequence: Some(sequence) }) => context
             .state
             .row::<AuditRecord>(&number_key(sequence))?
-            .is_some_and(|record| matches!(record.event.released(), Some(AuditEvent::Reveal { .. }))),
+            .is_some_and(|record| matches!(record.event, AuditEvent::Reveal { .. })),
         Some(_) => true,
     };
     if is_answered || !allows(context.by().role, Operation::Recover) {

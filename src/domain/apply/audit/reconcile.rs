@@ -89,7 +89,7 @@ fn apply_reveal(
 ) -> Result<Option<u64>, StateError> {
     // The command that would have been committed, had there been a quorum.
     let DegradedReveal { request, at, by, source, key_id, user, reason, .. } = reveal.clone();
-    let action = Action::Reveal(Reveal { key_id, user, reason }).into();
+    let action = Action::Reveal(Reveal { key_id, user, reason });
     let command = Command { request, at, by, source: source.parsed(), action };
     let remembered = match requests::remembered(context, &command)? {
         Some(Reply::Repeatable(shown, limit)) => {
@@ -106,8 +106,8 @@ fn apply_reveal(
     if let Some(Reply::Reconciled { audit_sequence: Some(sequence) }) = remembered
         && !is_of_this_cluster
         && let Some(AuditRecord { event, .. }) = context.state.row::<AuditRecord>(&number_key(sequence))?
-        && let Some(AuditEvent::RevealReconciled { reveal: recorded, .. }) = event.released()
-        && **recorded == *reveal
+        && let AuditEvent::RevealReconciled { reveal: recorded, .. } = event
+        && *recorded == *reveal
     {
         return Ok(Some(sequence));
     }

@@ -18,12 +18,10 @@ use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::cluster::lineage::Lineage;
 use crate::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NODES_MAX, NodeRecord};
-use crate::command::{AdmitNode, Initialize, RecoverCluster, RemoveNode, Reply};
-use crate::latest::{AddedEvent, NodePlace};
+use crate::command::{AdmitNode, Initialize, NodePlace, RecoverCluster, RemoveNode, Reply};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
-use crate::state::growth::Grown;
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{RowsExt as _, StateExt as _};
 
@@ -67,7 +65,11 @@ pub(crate) fn initialize(
     });
     context.state.put(&NodeRecord { admitted_at: context.at, ..node.clone() });
     context.state.put(keyring);
-    context.state.put(&FeatureLevelRecord { level: FeatureLevel::FIRST, raised_at: context.at });
+    context.state.put(&FeatureLevelRecord {
+        level: FeatureLevel::FIRST,
+        raised_at: context.at,
+        proofs_since: None,
+    });
     // There are no computers to review yet.
     context.state.put(&ReviewRecord { done_at: context.at });
     context.audit(AuditEvent::ClusterInitialized);
@@ -140,7 +142,7 @@ pub(crate) fn relocate(context: &mut ApplyContext<'_>, place: &NodePlace) -> Res
     if moved != stored {
         context.state.put(&moved);
         let NodeRecord { peer_address, api_address, zone, .. } = moved;
-        context.audit(Grown::Added(AddedEvent::NodeMoved { node, peer_address, api_address, zone }));
+        context.audit(AuditEvent::NodeMoved { node, peer_address, api_address, zone });
     }
     requests::remember(context, Reply::Noted)
 }

@@ -6,14 +6,16 @@ use strongroom_values::key_state::KeyState;
 use crate::access::names::{domain_by, resolve};
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError, compliance};
+use crate::audit::AuditEvent;
 use crate::command::{Reply, UploadOutcome};
+use crate::compliance::agent::AgentReport;
+use crate::compliance::agent_record::{AgentRecord, Doubt, Noted};
 use crate::keys::KeyRecord;
-use crate::latest::{AddedEvent, AgentRecord, AgentReport, Doubt, Noted};
 use crate::machines::reported::contact::is_contact_due;
 use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::lookup;
 use crate::state::StateError;
-use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::keyed::KeyedRow as _;
 
 /// Stores a compliance report. `agent_report`, which describes the agent's own work, is stored only if `report` is the
 /// computer's newest.
@@ -151,16 +153,11 @@ pub(super) fn edit(
     let mut record = stored.clone();
     let noted = change(&mut record);
     if let Some(changed_at) = noted.change {
-        context.audit(Grown::Added(AddedEvent::DriveChanged { machine: id.clone(), changed_at }));
+        context.audit(AuditEvent::DriveChanged { machine: id.clone(), changed_at });
     }
     if let Some((cause, recovered_at)) = noted.unusual.zip(record.unusual_at) {
         let (_, group) = crate::compliance::requirements::of(context.state, id, context.at)?;
-        context.audit(Grown::Added(AddedEvent::UnusualRecovery {
-            machine: id.clone(),
-            cause,
-            recovered_at,
-            group,
-        }));
+        context.audit(AuditEvent::UnusualRecovery { machine: id.clone(), cause, recovered_at, group });
     }
     if record != stored {
         record.put(context.state, &id.row_key());

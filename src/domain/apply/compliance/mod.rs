@@ -24,7 +24,7 @@ use super::machines::{life, machine};
 use super::{ApplyContext, ApplyError};
 use crate::access::names::{domain_by, domain_of, speaks_for};
 use crate::apply::control::names::{self, Naming};
-use crate::command::{Contact, Reply, UploadOutcome};
+use crate::command::{Action, Contact, Reply, UploadOutcome};
 use crate::machines::MachineRecord;
 use crate::machines::reported::contact::{CONFIRMATIONS_MAX, is_contact_due};
 use crate::machines::reported::history::HistoryWrites;
@@ -99,7 +99,7 @@ fn receive(
     }
     others::make_way(context, &edit)?;
     let stored = store(context, machine, reports, Some(edit))?;
-    if context.command.action.released().is_some() && agents::is_newest(&stored) {
+    if !matches!(context.command.action, Action::ReportAgent { .. }) && agents::is_newest(&stored) {
         agents::forget_report(context, machine)?;
     }
     Ok(stored)

@@ -11,12 +11,12 @@ use crate::access::computer::Computer;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::command::UploadOutcome;
-use crate::latest::{AgentRecord, Doubt, Noted, OtherReport};
+use crate::compliance::agent_record::{AgentRecord, Doubt, Noted, OtherReport};
 use crate::machines::MachineRecord;
 use crate::machines::reported::record::credible_time;
 use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::lookup;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{RowsExt as _, StateError};
 
 /// Whether the caller may not replace the computer's main report: the caller is not authoritative, and either it was

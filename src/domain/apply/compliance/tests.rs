@@ -15,7 +15,7 @@ use crate::machines::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
 use crate::machines::reported::history::{CHANGES_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_DAYS};
 use crate::machines::reported::{HistoryIndex, StateAt, VolumeReport};
 use crate::state::memory::Memory;
-use crate::state::{Encode, Row, Rows, State, Table, encoding};
+use crate::state::{Encode, Row, Rows, State, Table, record};
 use crate::testing::{apply, command, initialize, report};
 
 /// Rows that every command reads or writes: the cluster, the heads, the feature level.
@@ -39,7 +39,7 @@ impl MeteredState {
 }
 
 fn bytes<R: Row>(row: &R) -> usize {
-    encoding::encode(row).len()
+    record::encode(row).len()
 }
 
 impl Rows for MeteredState {

@@ -13,11 +13,12 @@ use crate::access::approvals::request::{
 use crate::access::approvals::reveal::DecideApproval;
 use crate::access::approvals::{self, second};
 use crate::access::credentials::setup::profiles_of_setup;
+use crate::access::records::denial::Denial;
 use crate::apply::access::denials;
 use crate::apply::{ApplyContext, ApplyError};
-use crate::latest::{AddedEvent, Denial};
+use crate::audit::AuditEvent;
 use crate::state::StateError;
-use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::keyed::KeyedRow as _;
 
 /// A controlled action: what a command is about to do, and on whose behalf. It is used to find the matching approval in
 /// the queue of requests, or to request one.
@@ -198,12 +199,12 @@ impl ControlledAction {
         }
         let id = RequestId::derived(&[b"request", &context.heads.audit.hash]);
         let request = Request::new(id, self.deed.clone(), self.requester.clone(), context.at);
-        context.audit(Grown::Added(AddedEvent::RequestMade {
+        context.audit(AuditEvent::RequestMade {
             request: id,
             kind: request.deed.kind().to_owned(),
             what: request.deed.to_string(),
             asked_by: request.asked_by.clone(),
-        }));
+        });
         denials::count(context)?;
         Ok(request)
     }
@@ -339,14 +340,14 @@ pub(super) fn store(context: &mut ApplyContext<'_>, request: Request) -> Request
 }
 
 fn audit_decision(context: &mut ApplyContext<'_>, request: &Request, granted: bool) {
-    context.audit(Grown::Added(AddedEvent::RequestDecided {
+    context.audit(AuditEvent::RequestDecided {
         request: request.id,
         kind: request.deed.kind().to_owned(),
         what: request.deed.to_string(),
         machines: request.machines,
         asked_by: request.asked_by.clone(),
         granted,
-    }));
+    });
 }
 
 fn pending_denial(request: &Request) -> Denial {

@@ -9,7 +9,7 @@ use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::apply::ApplyContext;
 use crate::cluster::recipients::OfflineRecipients;
 use crate::compliance::Exemption;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
 

@@ -11,15 +11,15 @@ use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 use super::consent::ControlledAction;
 use crate::access::approvals::request::{RequestedAction, UserChange};
 use crate::access::approvals::{self, USER_CHANGES_PER_DAY, UserChanges};
+use crate::access::records::denial::Denial;
 use crate::access::records::usage::WaitingTime;
 use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Action;
 use crate::command::filing::{Correction, Filing};
 use crate::keys::sources::ImportLog;
-use crate::latest::Denial;
 use crate::state::StateError;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 
 /// A permit to make one change. Consume it with [`ChangePermit::use_up`] when the change is made.
 #[must_use]
@@ -147,8 +147,8 @@ pub(super) fn other_change(what: String) -> UserChange {
 }
 
 pub(super) fn deed_of(context: &ApplyContext<'_>) -> RequestedAction {
-    match context.command.action.released() {
-        Some(Action::Filing(Filing::Correct(Correction::UndoImport { import, .. }), _)) => {
+    match &context.command.action {
+        Action::Filing(Filing::Correct(Correction::UndoImport { import, .. }), _) => {
             RequestedAction::UndoImport { import: *import }
         }
         _ => RequestedAction::ImportUsers,

@@ -15,7 +15,7 @@ use crate::audit::journal::DegradedReveal;
 use crate::command::{ApprovalAsked, Reply, Revealed};
 use crate::reports::lookup;
 use crate::state::StateError;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 
 /// Creates a request, or adds computers to it until it is granted. Repeating the command changes nothing.

@@ -22,11 +22,11 @@ use super::{ApplyContext, ApplyError, requests};
 use crate::access::approvals;
 use crate::access::approvals::request::RequestedAction;
 use crate::access::records::control::Control;
+use crate::audit::AuditEvent;
 use crate::command::Reply;
-use crate::latest::AddedEvent;
 use crate::policy::Operation;
 use crate::state::StateError;
-use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 
 /// Switches two-person control on or off. Switching it off requires approval.
@@ -47,7 +47,7 @@ pub(in crate::apply) fn set(context: &mut ApplyContext<'_>, is_on: bool) -> Resu
         // Requests and approvals from before the switch must not be used under the new rules.
         endings::end_requests(context, |_| true)?;
         Control { is_on, since: context.at, by: context.by().clone() }.put(context.state, ONLY_ROW);
-        context.audit(Grown::Added(AddedEvent::ControlSwitched { is_on }));
+        context.audit(AuditEvent::ControlSwitched { is_on });
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use crate::apply::access::access_of;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
 use crate::state::StateError;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 
 /// Stores with `key` why it requires approval now. Call this before the key is taken out of use or, with `is_leaving`,
 /// before it moves to another computer.

@@ -11,17 +11,18 @@ use crate::access::approvals::need::ApprovalPatterns;
 use crate::access::approvals::request::{Listed, RequestedAction, UserChange};
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment};
+use crate::access::records::denial::Denial;
 use crate::access::records::drives::ClosedKey;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::usage::Usage;
 use crate::access::{MachineAccess, approvals};
 use crate::apply::ApplyContext;
 use crate::apply::machines::changes::ChangedMachines;
+use crate::audit::AuditEvent;
 use crate::keys::KeyRecord;
-use crate::latest::{AddedEvent, Denial};
 use crate::reports::lookup;
 use crate::state::StateError;
-use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::keyed::KeyedRow as _;
 
 /// The changes that the imported rows of one command have made to users and their computers.
 #[derive(Default)]
@@ -196,7 +197,7 @@ pub(crate) fn audit(context: &mut ApplyContext<'_>) {
         // A single entry needs no measuring.
         let count = if rest.len() == 1 { 1 } else { fitting.count().max(1) };
         let machines = rest.drain(..count).collect();
-        context.audit(Grown::Added(AddedEvent::UsersImported { import: context.import, machines }));
+        context.audit(AuditEvent::UsersImported { import: context.import, machines });
     }
 }
 

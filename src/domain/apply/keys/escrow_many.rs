@@ -105,7 +105,7 @@ fn apply_one(
         at: context.at,
         by: context.command.by.clone(),
         source: context.command.source.clone(),
-        action: Action::Escrow(offer.escrow.clone()).into(),
+        action: Action::Escrow(offer.escrow.clone()),
     };
     let mut single = ApplyContext {
         state: &mut *context.state,

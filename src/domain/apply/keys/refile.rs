@@ -21,7 +21,7 @@ use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
 use crate::reports::lookup;
 use crate::salvage::HELD_INDEFINITELY;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 

@@ -13,9 +13,9 @@ use crate::access::records::control::Control;
 use crate::access::records::labels::MachineLabel;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Command;
-use crate::state::growth::AddedRow;
+use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, State, StateError, Table};
 
 /// What all runs of one import have changed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,8 +33,8 @@ pub struct ImportChanges {
     pub assignments_ended: u64,
 }
 
-impl AddedRow for ImportChanges {
-    const TABLE: u8 = 170;
+impl KeyedRow for ImportChanges {
+    const TABLE: Table = Table::ImportChanges;
 }
 
 impl ImportChanges {

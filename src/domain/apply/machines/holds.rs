@@ -23,7 +23,7 @@ use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{ImportLog, KeySources, Withdrawal};
 use crate::reports::lookup;
 use crate::salvage::{Decision, HELD_INDEFINITELY, Subject};
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// A key that arrives within this time after an import has retired its computer counts as part of the same import.

@@ -12,7 +12,7 @@ use crate::apply::access::{access_of, edit_id};
 use crate::apply::control::import_limit;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Stores `fact`, unless its computer or key is unknown.

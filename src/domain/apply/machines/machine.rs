@@ -12,7 +12,7 @@ use crate::machines::MachineRecord;
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::{LastContact, LastReport};
 use crate::reports::lookup;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row, StateError, StateExt as _};
 
 /// Returns the `existing` record of a computer, or a new one that is first seen at `at`. The caller must write it.

@@ -25,7 +25,7 @@ use crate::keys::rotation::{first_keys_of, keys_of};
 use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::reports::lookup;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row as _, Rows, RowsExt as _, StateError, StateExt as _};
 
 pub(crate) fn apply(

@@ -16,17 +16,17 @@ use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
 use crate::apply::machines::{holds, undo};
 use crate::apply::{ApplyContext, ApplyError, check_count, control};
+use crate::audit::AuditEvent;
 use crate::cluster::recipients::OfflineRecipients;
 use crate::command::{Reply, SalvageOutcome};
 use crate::keys::sources::ImportLog;
-use crate::latest::AddedEvent;
 use crate::policy::Operation;
 use crate::policy::document::POLICY_MAX_BYTES;
 use crate::reports::lookup;
 use crate::salvage::{
     CHANGE_MAX_BYTES, CHANGES_PER_ENTRY_MAX, Change, Cost, HANDED_OVER_MAX, HandedOver, LostChange, Subject,
 };
-use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -125,14 +125,14 @@ fn apply_one(
         if !has_changed && matches!(change, Change::MachineRenamed { .. }) {
             return Ok(SalvageOutcome::Differs);
         }
-        context.audit(Grown::Added(AddedEvent::ChangeSalvaged {
+        context.audit(AuditEvent::ChangeSalvaged {
             kind: change.kind().to_owned(),
             about: change.to_string(),
             machine: change.machine().cloned(),
             made_at: lost.at.min(context.at),
             made_by: lost.by.clone(),
             to_do: is_unfinished.then(|| change.advice()),
-        }));
+        });
     }
     Ok(if is_unfinished { SalvageOutcome::Differs } else { SalvageOutcome::Kept })
 }

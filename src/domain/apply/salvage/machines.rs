@@ -24,7 +24,7 @@ use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Change, LostChange, Subject};
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{StateError, StateExt as _};
 
 /// The computer that `name` resolves to.

@@ -44,16 +44,15 @@ use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
 use crate::apply::machines::imports::claim_salvaged;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::cluster::KeyringRecord;
-use crate::command::{Reply, SalvageOutcome, SalvagedKey};
+use crate::command::{Action, Reply, SalvageOutcome, SalvagedKey};
 use crate::keys::sources::SecretRecord;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey};
-use crate::latest::AddedAction;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Cost, Decision, HandedOver, LastEnding, LastErasure, Subject, is_ending};
 use crate::state::features::ReviewRecord;
-use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, StateError, StateExt as _};
 
@@ -211,10 +210,8 @@ impl Decided {
         self.subjects
             .extend(Subject::decided_by(&record.event, record.by.role).into_iter().map(Subject::row_key));
         self.has_ending |= is_ending(&record.event);
-        self.has_erasure |= matches!(
-            record.event.released(),
-            Some(AuditEvent::MachinePurged { .. } | AuditEvent::PersonForgotten { .. })
-        );
+        self.has_erasure |=
+            matches!(record.event, AuditEvent::MachinePurged { .. } | AuditEvent::PersonForgotten { .. });
     }
 }
 
@@ -225,7 +222,7 @@ pub(crate) fn note_decisions(context: &mut ApplyContext<'_>) -> Result<(), State
     if subjects.is_empty() && !has_ending {
         return Ok(());
     }
-    if !matches!(context.command.action, Grown::Added(AddedAction::SalvageChanges { .. })) {
+    if !matches!(context.command.action, Action::SalvageChanges { .. }) {
         subjects.iter().for_each(|subject| Decision { at: context.at }.put(context.state, subject));
     }
     if has_ending {

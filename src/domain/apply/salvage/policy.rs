@@ -7,8 +7,9 @@ use strongroom_values::refusal::Refusal;
 use crate::access::approvals;
 use crate::apply::access::policy;
 use crate::apply::{ApplyContext, ApplyError};
-use crate::latest::{CompliancePolicy, Policy};
+use crate::compliance::CompliancePolicy;
 use crate::policy::PolicyRecord;
+use crate::policy::document::Policy;
 use crate::reports::lookup;
 use crate::state::StateError;
 
@@ -51,7 +52,7 @@ pub(super) fn are_agent_limits_lost(
     at: Timestamp,
 ) -> Result<bool, StateError> {
     let is_later = lookup::compliance_policy_record(context.state)?.is_none_or(|record| record.set_at < at);
-    let current = CompliancePolicy::in_force(context.state)?;
+    let current = lookup::compliance_policy(context.state)?;
     Ok(is_later && !CompliancePolicy::from_json(lost).is_ok_and(|lost| lost.has_may_change_of(&current)))
 }
 

@@ -31,6 +31,7 @@ impl DegradedAsk {
             expires_at,
             granted_by: None,
             asked_again: 0,
+            overruled: None,
         }
     }
 }

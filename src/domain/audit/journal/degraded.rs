@@ -11,7 +11,7 @@ use super::many::{HeldLists, is_marked};
 use super::{DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge};
 use crate::access::approvals::reveal::{Approval, DecideApproval, gone};
 use crate::access::approvals::second;
-use crate::access::credentials::latest::Source;
+use crate::access::credentials::source::Source;
 use crate::access::disclosure::tallies::RevealTally;
 use crate::access::disclosure::{
     self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, approval_matches, limit_denials,
@@ -138,7 +138,7 @@ pub fn judge_reveal(
             request: situation.request,
             at: grounds.at,
             by: asked.by.clone(),
-            source: situation.source.without_rights().to_released(),
+            source: situation.source.without_rights().recorded(),
             key_id: asked.key_id,
             machine,
             user: asked.user.cloned(),
@@ -247,7 +247,7 @@ pub fn judge_decision(
         request: situation.request,
         at: grounds.at,
         by: by.clone(),
-        source: situation.source.without_rights().to_released(),
+        source: situation.source.without_rights().recorded(),
         approval: decide.approval,
         key_id: known.key_id,
         asked_by: known.by.clone(),
@@ -434,7 +434,7 @@ impl<'a> Grounds<'a> {
             request: situation.request,
             at: self.at,
             by: asked.by.clone(),
-            source: situation.source.without_rights().to_released(),
+            source: situation.source.without_rights().recorded(),
             approval: situation.drawn,
             key_id: asked.key_id,
             machine,

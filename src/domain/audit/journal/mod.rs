@@ -19,7 +19,7 @@ use strongroom_values::ids::{
 };
 use strongroom_values::refusal::Refusal;
 
-use crate::access::credentials::source::Source;
+use crate::access::credentials::source::RecordedSource;
 use crate::state::rows::{joined, row};
 
 /// Names what is hashed and the version of its layout.
@@ -59,7 +59,7 @@ pub struct DegradedReveal {
     /// The caller.
     pub by: Identity,
     /// The deciding node, and the caller's network address.
-    pub source: Source,
+    pub source: RecordedSource,
     /// The key.
     pub key_id: KeyId,
     /// Its machine, if the node knew the key.
@@ -86,7 +86,7 @@ pub struct DegradedAsk {
     /// The caller.
     pub by: Identity,
     /// The deciding node, and the caller's network address.
-    pub source: Source,
+    pub source: RecordedSource,
     /// The id by which the second person names it. Not `request`: that may be committed later, and then
     /// become a request for approval of its own.
     pub approval: RequestId,
@@ -114,7 +114,7 @@ pub struct DegradedDecision {
     /// The second person.
     pub by: Identity,
     /// The deciding node, and the network address of the second person.
-    pub source: Source,
+    pub source: RecordedSource,
     /// The request for approval.
     pub approval: RequestId,
     /// The key.
@@ -188,7 +188,7 @@ impl JournalEvent {
     }
 
     /// The deciding node, and the caller's network address.
-    pub fn source(&self) -> &Source {
+    pub fn source(&self) -> &RecordedSource {
         common!(self, source)
     }
 
@@ -272,7 +272,7 @@ fn hash_call(
     request: RequestId,
     at: Timestamp,
     by: &Identity,
-    source: &Source,
+    source: &RecordedSource,
 ) -> Canonical {
     let canonical = canonical.uuid(request.0).number(at.0).text(&by.to_string());
     canonical.number(source.node).text(&source.address)

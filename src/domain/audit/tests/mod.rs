@@ -7,7 +7,7 @@ use strongroom_values::ids::{LogPosition, Role, Timestamp};
 
 use super::line::read;
 use super::*;
-use crate::access::credentials::source::Source;
+use crate::access::credentials::source::RecordedSource;
 use crate::state::StateExt as _;
 use crate::testing::identity;
 
@@ -16,7 +16,7 @@ const EXPORT: &str = include_str!("../testdata/export.jsonl");
 
 /// One of every event, with and without what may be absent.
 pub(super) fn every_event() -> Vec<AuditEvent> {
-    EXPORT.lines().map(|line| read(line).unwrap().0.event.released().unwrap().clone()).collect()
+    EXPORT.lines().map(|line| read(line).unwrap().0.event.clone()).collect()
 }
 
 /// A reveal that was denied for this reason, if there is one.
@@ -42,9 +42,9 @@ pub(super) fn record_of(head: &mut ChainHead, event: AuditEvent) -> AuditRecord 
         previous: head.hash,
         at: Timestamp(1_700_000_000_000 + head.sequence),
         by: identity(Role::Helpdesk, "desk1"),
-        source: Source { node: 1, address: "192.0.2.7:4000".to_owned() },
+        source: RecordedSource { node: 1, address: "192.0.2.7:4000".to_owned() },
         position: LogPosition { term: 1, index: head.sequence + 2 },
-        event: event.into(),
+        event,
     };
     *head = AuditRecord::head(&record);
     record
@@ -71,7 +71,7 @@ pub(super) fn altered(record: &AuditRecord, field: u8) -> AuditRecord {
         5 => record.position.term += 1,
         6 => record.position.index += 1,
         7 => record.previous[31] ^= 1,
-        _ => record.event = AuditEvent::NodeAdmitted { node: 77 }.into(),
+        _ => record.event = AuditEvent::NodeAdmitted { node: 77 },
     }
     record
 }
@@ -113,6 +113,7 @@ fn alterations(value: &Value) -> Vec<Value> {
                 json!("undo"),
                 json!("provider"),
                 json!("operator"),
+                json!("twice-in-a-week"),
             ]
         }
         Value::Array(values) => {
@@ -182,14 +183,16 @@ fn the_hashes_of_other_outcomes_and_callers_never_change() {
         ("officer/olga", "officer/zoë"),
         (":4000", ":4000 subject=a#b"),
     ];
-    let varied = every_event().into_iter().flat_map(|event| {
+    // The later records are hashed as their lines.
+    let events = &every_event()[..73];
+    let varied = events.iter().cloned().flat_map(|event| {
         let json = serde_json::to_string(&event).unwrap();
         changes.map(|(old, new)| {
             serde_json::from_str(&json.replace(old, new)).ok().filter(|other| *other != event)
         })
     });
     let mut records = chain(&Vec::from_iter(varied.flatten()));
-    for mut record in chain(&every_event()) {
+    for mut record in chain(events) {
         record.previous = head(&records).hash;
         record.source.address.push_str(" subject=a#b");
         records.push(record);

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::compliance::latest::AgentRecord;
 use crate::state::Table;
-use crate::state::growth::AddedRow as _;
 
 /// The tables whose row keys are a machine's id, or begin with it and a zero byte.
-const BY_MACHINE: [Table; 9] = [
+const BY_MACHINE: [Table; 10] = [
+    Table::Agent,
     Table::Machine,
     Table::Access,
     Table::Inventory,
@@ -42,7 +41,7 @@ impl ChangedRows {
 
     fn note(&mut self, table: u8, key: &[u8]) {
         let is_in = |tables: &[Table]| tables.iter().any(|known| *known as u8 == table);
-        if let Some(key) = AgentRecord::key_in(table, key).or(is_in(&BY_MACHINE).then_some(key)) {
+        if is_in(&BY_MACHINE) {
             self.machines.extend_from_slice(&key[..memchr::memchr(0, key).unwrap_or(key.len())]);
             self.machines.push(0);
             if let Some(id) = key.last_chunk::<16>().filter(|_| table == Table::MachineKey as u8) {

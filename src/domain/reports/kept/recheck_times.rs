@@ -7,7 +7,7 @@ use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 
 use crate::access::computer::keys::counts_as_clone_until;
-use crate::compliance::latest::AgentRecord;
+use crate::compliance::agent_record::AgentRecord;
 use crate::compliance::{CompliancePolicy, Exemption};
 use crate::machines::reported::ComplianceChange;
 use crate::reports::Bundle;

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{BEGINNING_MS, Outcome, Script, full, id, identity, optional, or_none};
 use crate::access::approvals::reveal::DecideApproval;
-use crate::access::credentials::source::Source;
+use crate::access::credentials::source::RecordedSource;
 use crate::access::disclosure::RevealRequest;
 use crate::audit::journal::approvals::open_approvals;
 use crate::audit::journal::degraded::{
@@ -16,7 +16,6 @@ use crate::audit::journal::{JournalEntry, JournalEvent};
 use crate::audit::key_requests;
 use crate::command::{Action, Command};
 use crate::reports::lookup;
-use crate::state::growth::Grown;
 
 #[derive(Default)]
 pub(super) struct NodeJournal {
@@ -116,8 +115,8 @@ impl Script {
                 request: RequestId(Uuid::from_u128(self.requests)),
                 at: Timestamp(BEGINNING_MS + 1_000 * self.seconds),
                 by: identity("node/2")?,
-                source: Source { node: 2, address: String::new() }.into(),
-                action: Grown::Released(Action::Reconcile(entry)),
+                source: RecordedSource { node: 2, address: String::new() }.into(),
+                action: Action::Reconcile(entry),
             };
             text.push(super::describe(&self.commit(&command)?));
         }
@@ -146,7 +145,7 @@ impl Script {
         let own = self.own(call.node);
         let others = self.journals.iter().filter(|(node, _)| **node != call.node);
         let told: Vec<JournalEntry> = others.flat_map(|(_, journal)| journal.entries.clone()).collect();
-        let source = Source { node: call.node, address: "192.0.2.7".to_owned() };
+        let source = RecordedSource { node: call.node, address: "192.0.2.7".to_owned() };
         let situation = Situation {
             request: call.request,
             drawn: call.drawn,

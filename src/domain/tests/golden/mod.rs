@@ -71,7 +71,7 @@ use strongroom_values::sealed::{Fingerprint, Sealed};
 use uuid::Uuid;
 
 use crate::access::approvals::reveal::DecideApproval;
-use crate::access::credentials::source::Source;
+use crate::access::credentials::source::RecordedSource;
 use crate::apply::sealed_digest;
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
 use crate::audit::{AuditRecord, follow};
@@ -265,7 +265,7 @@ impl Script {
         self.seconds = optional(args, "at")?.unwrap_or(self.seconds + 1);
         let times: u64 = optional(args, "times")?.unwrap_or(1);
         let mut source =
-            Source { node: 1, address: args.take_key("address").unwrap_or("192.0.2.7").to_owned() };
+            RecordedSource { node: 1, address: args.take_key("address").unwrap_or("192.0.2.7").to_owned() };
         if let Some(pair) = optional(args, "device")? {
             source = source.with_device(DeviceId::of(&[pair; 32]));
         }
@@ -274,7 +274,7 @@ impl Script {
             at: at(self.seconds),
             by: identity(args.take_key("by").unwrap_or(by))?,
             source: source.into(),
-            action: action(args)?.into(),
+            action: action(args)?,
         };
         let mut reply = self.commit(&command)?;
         for _ in 1..times {
@@ -489,7 +489,7 @@ fn reconcile(args: &mut ArgumentConsumer<'_>, drawn: u128, policy_version: u64) 
             request: RequestId(id(args, "of")?.unwrap_or(Uuid::from_u128(drawn << 32))),
             at: Timestamp(BEGINNING_MS + 1_000 * seconds),
             by: identity(args.take_key("asked-by").unwrap_or("helpdesk-advanced/desk2"))?,
-            source: Source { node: 3, address: "192.0.2.9".to_owned() },
+            source: RecordedSource { node: 3, address: "192.0.2.9".to_owned() },
             key_id: KeyId(id(args, "key")?.ok_or("key= is missing")?),
             machine: optional(args, "machine")?,
             user: optional(args, "user")?,

@@ -1,7 +1,7 @@
 use std::fs;
 
 use proptest::prelude::*;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::audit::journal::{DegradedAsk, DegradedReveal, Knowledge};
 use strongroom_values::ids::{KeyId, LogPosition, RequestId};
 use strongroom_values::refusal::Refusal;
@@ -14,7 +14,7 @@ fn reveal(number: u64, shown: bool) -> DegradedReveal {
         request: RequestId(Uuid::from_u64_pair(1, number)),
         at: Timestamp(1_000 + number),
         by: "spiffe://acme/helpdesk/desk1".parse().unwrap(),
-        source: Source { node: 3, address: "192.0.2.7:4000".to_owned() },
+        source: RecordedSource { node: 3, address: "192.0.2.7:4000".to_owned() },
         key_id: KeyId(Uuid::from_u64_pair(2, number)),
         machine: Some("PC-0001".parse().unwrap()),
         user: Some(r"CORP\user1".parse().unwrap()),

@@ -19,10 +19,13 @@ mod restore;
 use std::path::Path;
 
 use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::LostChange;
-use strongroom_domain::state::Rows;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::{Rows, Table};
+use strongroom_rows::Tables as _;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::Payload;
@@ -31,7 +34,7 @@ use strongroom_store::remains::{States, WholeState};
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_store::transaction::Transaction;
 use strongroom_store::view::View;
-use strongroom_upgrade::{Replay, converted, readable};
+use strongroom_upgrade::{Replay, converted, decode_row, loaded_in_part, readable};
 use strongroom_values::ids::LogPosition;
 
 pub use self::fragments::Fragments;
@@ -66,6 +69,8 @@ pub struct Remains {
     pub may_hide_keys: bool,
     log: ScannedLog,
     states: States,
+    /// The newest of `states`, with rows of today's types.
+    newest: View,
     /// The other states of `states`, in today's format.
     others: Vec<Box<dyn Rows + Send>>,
     /// `None` for a running node, and for backups.
@@ -76,7 +81,7 @@ const NO_DIRECTORY: &str = "only the remains of a stopped node are asked for the
 
 impl Remains {
     /// Reads the data directory of a stopped node, or a copy of one. It takes about as much space in the
-    /// folder for temporary files as the databases take. Blocks.
+    /// folder for temporary files as the databases take, or over twice that for an earlier release. Blocks.
     ///
     /// # Errors
     /// As [`DataDir::open_to_read`]; [`StoreError::Io`] if this user may not read the log, or cannot make temporary
@@ -102,26 +107,42 @@ impl Remains {
     pub fn of_snapshots(files: &[SnapshotFile], mut unread: Vec<String>) -> Result<Self, StoreError> {
         // A restore keeps both.
         fn birth(view: &View) -> Option<impl PartialEq + use<>> {
-            lookup::cluster(view).ok().flatten().map(|own| (own.name, own.created_at))
+            let own: ClusterRecord = decode_row(&view.get(Table::Cluster as u8, ONLY_ROW).ok()??).ok()?;
+            Some((own.name, own.created_at))
         }
         let states = States::of_snapshots(files, |one, other| birth(one) == birth(other), &mut unread)?;
-        Ok(Self::new(ScannedLog::default(), states, unread))
+        Self::new(ScannedLog::default(), states, unread)
     }
 
-    fn new(log: ScannedLog, states: States, mut unread: Vec<String>) -> Self {
-        let (applied, newest) = (&states.newest.applied, &states.newest.view);
+    fn new(log: ScannedLog, states: States, mut unread: Vec<String>) -> Result<Self, StoreError> {
+        let mut may_hide_keys = states.has_lost_keys;
+        let mut note = |error: StoreError| {
+            unread.push(format!("some data of an earlier release cannot be converted: {error}"));
+            may_hide_keys = true;
+        };
+        let load = |state: &WholeState| loaded_in_part(&state.view, &std::env::temp_dir());
+        let (applied, (newest, damage)) = (&states.newest.applied, load(&states.newest)?);
+        damage.into_iter().for_each(&mut note);
+        let mut others = Vec::new();
+        for loaded in states.others.iter().map(load) {
+            let (view, damage) =
+                loaded.map_or_else(|error| (None, Some(error)), |(view, damage)| (Some(view), damage));
+            others.extend(view);
+            damage.into_iter().for_each(&mut note);
+        }
         // The keys of a state are readable even without the conversion.
         let mut unconverted = |view: &View, error: StoreError| {
             unread.push(format!("the data of an earlier release cannot be converted: {error}"));
             Transaction::over(view.clone())
         };
-        let state = converted(newest).unwrap_or_else(|error| unconverted(newest, error));
-        let others = states.others.iter().map(|WholeState { view, .. }| {
-            readable(view).unwrap_or_else(|error| Box::new(unconverted(view, error)))
-        });
+        let state = converted(&newest).unwrap_or_else(|error| unconverted(&newest, error));
+        let others = others
+            .iter()
+            .map(|view| readable(view).unwrap_or_else(|error| Box::new(unconverted(view, error))));
         let others = others.collect();
-        Self {
+        Ok(Self {
             state,
+            newest,
             others,
             beyond_gaps: None,
             position: applied.position,
@@ -132,11 +153,11 @@ impl Remains {
             changes: Vec::new(),
             fragments: Fragments::default(),
             unread,
-            may_hide_keys: states.has_lost_keys,
+            may_hide_keys,
             log,
             states,
             directory: None,
-        }
+        })
     }
 
     fn in_directory(directory: &DataDir, running: Option<View>) -> Result<Self, StoreError> {
@@ -144,7 +165,7 @@ impl Remains {
         let identity = directory.identity_fault().unwrap_or_else(|error| Some(error.to_string()));
         let mut unread: Vec<String> = identity.into_iter().chain(log.faults.iter().cloned()).collect();
         let states = States::read(directory, running, &mut unread)?;
-        let mut remains = Self::new(log, states, unread);
+        let mut remains = Self::new(log, states, unread)?;
         remains.apply_log();
         remains.read_cut_off(directory);
         remains.read_journal(directory);
@@ -205,7 +226,7 @@ impl Remains {
             self.lacks_entries = self.log.is_damaged();
             return;
         }
-        let mut replay = Replay::behind(&self.states.newest.view);
+        let mut replay = Replay::behind(&self.newest);
         for entry in &entries[behind..] {
             let is_next = entry.position.index == self.position.map_or(0, |last| last.index + 1);
             self.lacks_entries |= !is_next || (entry.follows_loss && self.position != start);
@@ -237,7 +258,7 @@ impl Remains {
     }
 
     fn read_beyond_gaps(&mut self, entries: &[ScannedEntry]) {
-        let newest = &self.states.newest.view;
+        let newest = &self.newest;
         let mut replay = Replay::behind(newest);
         // A failure is among what is unread already.
         let mut beyond = converted(newest).unwrap_or_else(|_| Transaction::over(newest.clone()));

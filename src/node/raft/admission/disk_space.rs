@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use strongroom_domain::latest::AnyAction;
+use strongroom_domain::command::Action;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::NodeId;
 
@@ -74,7 +74,7 @@ impl DiskSpace {
     ///
     /// # Errors
     /// [`NodeError::DiskFull`].
-    pub(in crate::raft) fn check(&self, action: &AnyAction) -> Result<(), NodeError> {
+    pub(in crate::raft) fn check(&self, action: &Action) -> Result<(), NodeError> {
         let full = self.full();
         if full.is_empty() || !action.is_routine() { Ok(()) } else { Err(NodeError::DiskFull(full)) }
     }

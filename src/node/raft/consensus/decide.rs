@@ -3,8 +3,7 @@
 use std::borrow::Borrow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use strongroom_domain::command::{Command, Reply};
-use strongroom_domain::latest::Answer;
+use strongroom_domain::command::{Answer, Command, Reply};
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::{State, StateError};
 use strongroom_store::decision::{DECISION_MAX_BYTES, Decision};

@@ -28,8 +28,8 @@ use std::sync::{Arc, OnceLock};
 
 use openraft::async_runtime::WatchReceiver;
 use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord};
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command};
-use strongroom_domain::latest::{AddedAction, AnyAction, Source};
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::tls::{RevocationList, Tls};
 use strongroom_replication::Replica;
@@ -203,13 +203,13 @@ impl Consensus {
     }
 
     /// Creates a command on behalf of this node itself.
-    pub(crate) fn own_command(&self, action: impl Into<AnyAction>) -> Command {
+    pub(crate) fn own_command(&self, action: Action) -> Command {
         Command {
             request: RequestId(Uuid::new_v4()),
             at: now(),
             by: self.peer_clients().identity(),
             source: Source::new(self.options().id, ""),
-            action: action.into(),
+            action,
         }
     }
 
@@ -218,7 +218,7 @@ impl Consensus {
     pub(crate) fn action_to_store(
         &self,
         list: &RevocationList,
-    ) -> Result<fn(ListHeading, ListPart) -> AnyAction, NodeError> {
+    ) -> Result<fn(ListHeading, ListPart) -> Action, NodeError> {
         let earlier: Vec<_> = {
             let view = self.view()?;
             let related = ListRecord::stored(&view)?.into_iter().filter(|other| list.is_related_to(other));
@@ -226,9 +226,9 @@ impl Consensus {
             related.filter_map(|other| ListPart::join(&view, &other).ok()).collect()
         };
         if self.peer_clients().tls().may_revoke_person(list, &earlier) {
-            return Ok(|list, part| AnyAction::Added(AddedAction::StoreRevokingList(list, part)));
+            return Ok(Action::StoreRevokingList);
         }
-        Ok(|list, part| Action::StoreList(list, part).into())
+        Ok(Action::StoreList)
     }
 
     /// Checks that no related cluster serves in the place of this node.

@@ -22,7 +22,6 @@ use strongroom_values::ids::NodeId;
 use super::{Progress, Wait};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
-use crate::raft::maintenance::divergence::Divergence;
 use crate::raft::{now, on_own_thread};
 
 /// Between two rounds of questions.
@@ -58,13 +57,13 @@ pub(in crate::raft) async fn watch_others(consensus: Consensus) {
     Schedule::every(ASK_EVERY).repeat(look).await;
 }
 
-/// Takes this node through the cut-over.
-pub(in crate::raft) async fn run(consensus: Consensus, divergence: Divergence) {
-    Schedule::every(ASK_EVERY).repeat(|| advance(&consensus, &divergence)).await;
+/// Takes this node through the cut-over. `agreement` says whether the voters have the same state as this node.
+pub(in crate::raft) async fn run(consensus: Consensus, agreement: impl Fn() -> Agreement + Sync) {
+    Schedule::every(ASK_EVERY).repeat(|| advance(&consensus, agreement())).await;
 }
 
-async fn advance(consensus: &Consensus, divergence: &Divergence) -> Result<Next, NodeError> {
-    let Some(cut_over) = consensus.waiting().cut_over() else { return confirm(consensus, divergence).await };
+async fn advance(consensus: &Consensus, agreement: Agreement) -> Result<Next, NodeError> {
+    let Some(cut_over) = consensus.waiting().cut_over() else { return confirm(consensus, agreement).await };
     if cut_over.is_over(consensus.storage()) {
         // Generations of the provisional state may have other keys under the same numbers.
         consensus.keyring_cache().forget();
@@ -111,9 +110,8 @@ async fn propose(consensus: Consensus, cut_over: Arc<CutOver>, round: Round) -> 
 }
 
 /// Removes the old files, once a leader is in contact and the voters have the same state as this node.
-async fn confirm(consensus: &Consensus, divergence: &Divergence) -> Result<Next, NodeError> {
-    let is_agreed =
-        divergence.agreement() == Agreement::Agrees || consensus.voters() == [consensus.options().id];
+async fn confirm(consensus: &Consensus, agreement: Agreement) -> Result<Next, NodeError> {
+    let is_agreed = agreement == Agreement::Agrees || consensus.voters() == [consensus.options().id];
     if consensus.leader_in_contact().is_none() || !is_agreed {
         return Ok(Next::AsUsual);
     }

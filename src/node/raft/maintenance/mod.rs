@@ -111,7 +111,8 @@ impl Maintenance {
         let divergence = Divergence::start(consensus, membership, &disk_usage);
         if consensus.directory().upgrade_folder().is_some() {
             duties.start("upgrade-watch", cut_over::watch_others(consensus.clone()));
-            duties.start("upgrade", cut_over::run(consensus.clone(), divergence.clone()));
+            let divergence = divergence.clone();
+            duties.start("upgrade", cut_over::run(consensus.clone(), move || divergence.agreement()));
         }
         Self {
             degraded_reveals: DegradedReveals::start(consensus, files.journal),

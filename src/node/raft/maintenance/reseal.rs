@@ -25,12 +25,12 @@
 use std::time::Duration;
 
 use strongroom_domain::access::credentials::invitations::InvitationAction;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::apply::{RESEAL_ROWS_MAX, sealed_digest};
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
 use strongroom_domain::cluster::{KeyringRecord, ResealRecord};
 use strongroom_domain::command::{Action, Command, Reply, Reseal, ResealedKey};
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::latest::Source;
 use strongroom_domain::reports::lookup;
 use strongroom_values::ids::{Identity, KeyId, RequestId};
 use strongroom_values::refusal::Refusal;
@@ -168,10 +168,7 @@ impl Resealing {
     /// Commits `action`, and waits until this replica has applied it.
     async fn commit(&self, order: &RotationOrder, action: Action) -> Result<Reply, NodeError> {
         let RotationOrder { request, by, source } = order.clone();
-        let committed = self
-            .consensus
-            .propose(&Command { request, at: now(), by, source, action: action.into() })
-            .await?;
+        let committed = self.consensus.propose(&Command { request, at: now(), by, source, action }).await?;
         // The reply to a rotation says all, and a replica that lags must not delay it.
         if !matches!(committed.reply, Reply::KeyringRotated { .. }) {
             self.consensus.wait_applied(committed.position.index).await?;

@@ -4,7 +4,7 @@ use std::fs;
 
 use strongroom_client::Deposit;
 use strongroom_domain::salvage::LastErasure;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_protocol::proto::{FailingDuty, StatusResponse};
 use strongroom_values::ids::{KeyId, Timestamp};

@@ -127,7 +127,7 @@ impl Membership {
             at: context.at,
             by: context.by.clone(),
             source: context.source.clone(),
-            action: action.into(),
+            action,
         }
     }
 }

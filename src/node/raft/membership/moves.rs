@@ -9,10 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_domain::apply::{NODE_ADDRESS_MAX_BYTES, ZONE_MAX_BYTES};
-use strongroom_domain::command::Reply;
-use strongroom_domain::latest::{AddedAction, NodePlace};
+use strongroom_domain::command::{Action, NodePlace, Reply};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::peer::{AnnounceResponse, Announcement};
 use strongroom_protocol::proto::status_text;
 use strongroom_util::mutex::lock;
@@ -258,8 +256,8 @@ impl Membership {
         self.consensus.confirm_and_apply().await?;
         if self.is_register_due(id, &member)? {
             let Member { peer_address, api_address, zone, .. } = member.clone();
-            let action = AddedAction::MoveNode(NodePlace { node: id, peer_address, api_address, zone });
-            match self.consensus.propose(&self.consensus.own_command(Grown::Added(action))).await?.reply {
+            let action = Action::MoveNode(NodePlace { node: id, peer_address, api_address, zone });
+            match self.consensus.propose(&self.consensus.own_command(action)).await?.reply {
                 Reply::Noted => {}
                 other => return Err(unexpected(other)),
             }

@@ -78,7 +78,7 @@ impl Consensus {
                 let removal = RecipientChange::Remove(vec![recipient.clone()]);
                 let keyring = self.resealed(KeyringChange::Offline(removal.clone())).await?;
                 let action = Action::ChangeRecipients(removal, Some(keyring));
-                self.commit_as(bringer, action.into()).await? == Reply::RecipientsChanged
+                self.commit_as(bringer, action).await? == Reply::RecipientsChanged
             }
             Change::ListStored { heading, offset, der } => {
                 let Some(whole) = self.list_parts().add(heading, *offset, der) else {
@@ -94,7 +94,7 @@ impl Consensus {
                 }
                 let keyring = self.resealed(KeyringChange::Inherit(descent.clone())).await?;
                 let action = Action::Invitation(InvitationAction::AdoptAuthority(keyring));
-                return match self.commit_as(&Bringer::Own, action.into()).await? {
+                return match self.commit_as(&Bringer::Own, action).await? {
                     // Apply records it, and counts it against the quota.
                     Reply::EnrolmentChanged => Ok(None),
                     other => Err(unexpected(other)),

@@ -14,7 +14,7 @@ use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::keys::{KeyRecord, MachineKey};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::{State, StateError, StateExt as _};
 use strongroom_values::ids::KeyId;
 use strongroom_values::sealed::{Fingerprint, package_bytes};

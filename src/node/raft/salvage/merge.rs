@@ -4,15 +4,14 @@
 use std::ops::AddAssign;
 use std::sync::Arc;
 
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::access::names::sealed_for;
 use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX_BYTES, missing};
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::filing::KeyPlace;
 use strongroom_domain::command::{Action, Command, Reply, SalvageOutcome, SalvagedKey};
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::latest::{AddedAction, AnyAction, Source};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
-use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::wording;
 use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{Identity, KeyId, LogPosition};
@@ -84,9 +83,9 @@ impl Consensus {
             for part in in_entries(sealed) {
                 let ids: Vec<KeyId> = part.iter().map(|salvaged| salvaged.key.id).collect();
                 let action = if matches!(bringer, Bringer::OldNode) {
-                    Grown::Added(AddedAction::HandedOverKeys(part))
+                    Action::HandedOverKeys(part)
                 } else {
-                    Action::Salvage(part).into()
+                    Action::Salvage(part)
                 };
                 let outcomes = match self.commit_as(bringer, action).await? {
                     Reply::Salvaged(outcomes) => outcomes,
@@ -249,14 +248,14 @@ impl Consensus {
         Ok(outcomes)
     }
 
-    fn command_as(&self, bringer: &Bringer, action: AnyAction) -> Command {
+    fn command_as(&self, bringer: &Bringer, action: Action) -> Command {
         match bringer.clone() {
             Bringer::Caller(by, source) => Command { by, source, ..self.own_command(action) },
             Bringer::Own | Bringer::OldNode => self.own_command(action),
         }
     }
 
-    pub(super) async fn commit_as(&self, bringer: &Bringer, action: AnyAction) -> Result<Reply, NodeError> {
+    pub(super) async fn commit_as(&self, bringer: &Bringer, action: Action) -> Result<Reply, NodeError> {
         let committed = self.propose(&self.command_as(bringer, action)).await?;
         // The next comparison must find this in the replica.
         self.wait_applied(committed.position.index).await?;
@@ -268,9 +267,9 @@ fn is_lacking(outcome: &SalvageOutcome) -> bool {
     matches!(outcome, SalvageOutcome::Kept | SalvageOutcome::Differs)
 }
 
-fn action_for<'a>(changes: impl Iterator<Item = &'a LostChange>, bringer: &Bringer) -> AnyAction {
+fn action_for<'a>(changes: impl Iterator<Item = &'a LostChange>, bringer: &Bringer) -> Action {
     let changes = changes.map(LostChange::for_apply).collect();
-    Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: matches!(bringer, Bringer::OldNode) })
+    Action::SalvageChanges { changes, is_handed_over: matches!(bringer, Bringer::OldNode) }
 }
 
 /// Splits `keys` into parts that each fit into one entry.

@@ -28,7 +28,7 @@ use strongroom_domain::apply::salvaged;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{ChangeReader, need_of_logged, needs_of};
 use strongroom_store::replaced::Replaced;
-use strongroom_upgrade::readable;
+use strongroom_upgrade::{loaded_in_part, readable};
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
@@ -170,11 +170,14 @@ impl Salvager {
 
     /// Returns how much is left.
     async fn return_state(&self, state: &Replaced) -> Result<u64, NodeError> {
-        let state = state.clone();
-        let (old, keyring) = on_own_thread(move || {
-            let view = state.view()?;
+        let (state, scratch) = (state.clone(), self.consensus.directory().path().to_owned());
+        let (old, keyring, is_partial) = on_own_thread(move || {
             // An earlier release may have set it aside.
-            Ok((Arc::new(Mutex::new(readable(&view)?)), Vec::from_iter(lookup::keyring(&view)?)))
+            let (view, damage) = loaded_in_part(&state.view()?, &scratch)?;
+            let is_partial = damage
+                .inspect(|error| tracing::warn!(%error, "a part of an old database cannot be read"))
+                .is_some();
+            Ok((Arc::new(Mutex::new(readable(&view)?)), Vec::from_iter(lookup::keyring(&view)?), is_partial))
         })
         .await?;
         let (mut keys, mut changes, mut after) = (Tally::default(), Tally::default(), None);
@@ -201,7 +204,9 @@ impl Salvager {
             changes += self.consensus.merge_all_changes(&page, &Bringer::Own).await?;
         }
         // The state stays, and `status` warns, until a person has finished what no node may do.
-        Ok(changes.open + self.note(keys, changes, "returned keys and reveals that the cluster had lost"))
+        Ok(u64::from(is_partial)
+            + changes.open
+            + self.note(keys, changes, "returned keys and reveals that the cluster had lost"))
     }
 
     /// Returns the keys one by one, because each may decide about the next. Returns how much is left.

@@ -2,8 +2,7 @@
 //! committed only if it changes something.
 
 use strongroom_domain::access::people::accounts::{self, AccessFinder, AccountStatus, ImportedAccount};
-use strongroom_domain::command::{Command, Reply};
-use strongroom_domain::latest::{AddedAction, Answer, AnyAction};
+use strongroom_domain::command::{Action, Answer, Command, Reply};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::{
@@ -46,7 +45,7 @@ impl Service {
             Ok(accounts)
         });
         let accounts = marked.await?;
-        let command = caller.bulk_command(AnyAction::Added(AddedAction::ImportAccounts(accounts.clone())));
+        let command = caller.bulk_command(Action::ImportAccounts(accounts.clone()));
         let Trial { answer, has_effect, ended } = self.try_accounts(command.clone(), accounts).await?;
         let (reply, denial) = if has_effect && !dry_run {
             let Committed { reply, denial, .. } = self.commit_and_wait(&command).await?;

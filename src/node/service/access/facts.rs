@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::access::approvals::request::purge_asked_by;
 use strongroom_domain::access::credentials::enrolment::devices_of;
+use strongroom_domain::access::matching::SplitRecord;
 use strongroom_domain::access::people::leavers::Disabled;
 use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
-use strongroom_domain::access::{MachineAccess, approvals};
+use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::access::{Cause, ComputerFacts, MachineAccess, approvals};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::latest::{Cause, ComputerFacts, Reason, SplitRecord};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;

@@ -14,9 +14,9 @@ use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::access::records::devices::TrustLevel;
 use strongroom_domain::access::records::releases::may_return;
+use strongroom_domain::access::{Cause, Computer};
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::command::{Action, Command, Reply};
-use strongroom_domain::latest::{Cause, Computer};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::{

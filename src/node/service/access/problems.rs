@@ -1,9 +1,10 @@
 //! The problems of a computer that an officer should resolve. There are three [kinds](Problem).
 
 use strongroom_domain::access::records::devices::TrustLevel;
+use strongroom_domain::access::records::drives::is_data_drive;
+use strongroom_domain::access::{Cause, Computer, Problem};
 use strongroom_domain::keys::lookup::origin;
 use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::latest::{Cause, Computer, Problem, is_data_drive};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::AccessProblem;
 use strongroom_values::ids::KeyId;

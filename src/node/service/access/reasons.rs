@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use strongroom_domain::access::people::UserNames;
+use strongroom_domain::access::records::drives::is_data_drive;
+use strongroom_domain::access::{Cause, ComputerFacts};
 use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
-use strongroom_domain::latest::{Cause, ComputerFacts, is_data_drive};
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};

@@ -1,7 +1,7 @@
 //! The computers in use whose current key goes to nobody. Their users will be refused until an officer assigns them.
 
+use strongroom_domain::access::{Cause, ComputerFacts, Problem};
 use strongroom_domain::keys::rotation::keys_of;
-use strongroom_domain::latest::{Cause, ComputerFacts, Problem};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;

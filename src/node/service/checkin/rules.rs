@@ -1,9 +1,9 @@
 //! The rules of a check-in: the changes that a sender may make to the keys of a machine.
 
+use strongroom_domain::access::Computer;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
-use strongroom_domain::latest::Computer;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::contact::is_contact_due;
 use strongroom_domain::reports::lookup;

@@ -9,7 +9,7 @@ mod upload;
 
 use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::command::{Action, DecideExemption, Reply, RequestExemption, SetPolicy};
-use strongroom_domain::latest::CompliancePolicy;
+use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::machines::reported::StateAt;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::{Bundle, ReportKind, lookup};

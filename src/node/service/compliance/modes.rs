@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::latest::{AgentMode, CompliancePolicy, ModeDecision, ModeSubject};
+use strongroom_domain::compliance::CompliancePolicy;
+use strongroom_domain::compliance::mode::{AgentMode, ModeDecision, ModeSubject};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::patterns::PatternSet;
@@ -31,7 +32,7 @@ impl Service {
     /// The mode of a computer that the caller was allowed to see.
     pub(crate) async fn agent_mode(&self, id: MachineId) -> Result<ModeDecision, ServiceError> {
         let read = move |view: &View| {
-            Ok(CompliancePolicy::in_force(view)?.decide(&ModeSubject::read(view, &id, &id)?))
+            Ok(lookup::compliance_policy(view)?.decide(&ModeSubject::read(view, &id, &id)?))
         };
         Ok(self.read_state(read).await?)
     }
@@ -44,7 +45,7 @@ impl Service {
             let reveals = lookup::policy(view)?;
             let groups =
                 reveals.machine_groups().map(|(name, patterns)| (name.clone(), PatternSet::new(patterns)));
-            Ok(Arc::new((CompliancePolicy::in_force(view)?, Vec::from_iter(groups))))
+            Ok(Arc::new((lookup::compliance_policy(view)?, Vec::from_iter(groups))))
         };
         let rules = self.read_state(read).await?;
         let (mut counts, mut after) = (ModeCounts::default(), None::<Vec<u8>>);

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use strongroom_domain::access::names::find_by_name;
-use strongroom_domain::latest;
-use strongroom_domain::latest::ModeSubject;
+use strongroom_domain::compliance::mode::ModeSubject;
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::{
@@ -59,7 +58,7 @@ impl Service {
                 let view = &node.view()?;
                 // A person means the machine that `report computer` shows for this name.
                 let found = if is_reader { find_by_name(view, &named)?.into_iter().next() } else { None };
-                let (machine, policy) = (found.unwrap_or(named), latest::CompliancePolicy::in_force(view)?);
+                let (machine, policy) = (found.unwrap_or(named), lookup::compliance_policy(view)?);
                 let (told, group) = policy.requirements(view, &machine, now())?;
                 let waits_for_unit = policy.depends_on_units()
                     && policy.decide(&ModeSubject::read(view, &machine, &called)?).awaited_group.is_some();

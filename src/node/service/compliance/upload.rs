@@ -11,11 +11,12 @@ use strongroom_domain::access::names::domain_by;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::COMPLIANCE_BATCH_MAX;
 use strongroom_domain::command::{Action, Contact, Reply, UploadOutcome};
-use strongroom_domain::latest::{AddedAction, AgentRecord, AgentReport, AnyAction};
+use strongroom_domain::compliance::agent::AgentReport;
+use strongroom_domain::compliance::agent_record::AgentRecord;
 use strongroom_domain::machines::reported::{ComplianceDocument, MachineReport, Merged};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::{AddedRow as _, Grown};
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_protocol::proto::{
     self as proto, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse, WaitingUsers,
 };
@@ -189,7 +190,7 @@ impl Service {
         let known: Vec<usize> = (0..reports.len()).filter(|place| contacts[*place].is_some()).collect();
         if !known.is_empty() {
             let action = Action::NoteContact(contacts.into_iter().flatten().collect());
-            let noted = self.commit_uploads(caller, action.into(), known.len(), &mut all).await?;
+            let noted = self.commit_uploads(caller, action, known.len(), &mut all).await?;
             for (place, outcome) in known.into_iter().zip(noted) {
                 // If another report came in meanwhile, this one is committed below, as a whole.
                 let is_outdated = matches!(outcome, UploadOutcome::Taken { merged: Merged::Changed, .. });
@@ -201,10 +202,8 @@ impl Service {
         if !new.is_empty() {
             let count = new.len();
             let action = match (own, &new[..]) {
-                (Some(own), [report]) => {
-                    Grown::Added(AddedAction::ReportAgent { report: Box::new(report.clone()), own })
-                }
-                _ => Action::ReportCompliance(new).into(),
+                (Some(own), [report]) => Action::ReportAgent { report: Box::new(report.clone()), own },
+                _ => Action::ReportCompliance(new),
             };
             let mut stored = self.commit_uploads(caller, action, count, &mut all).await?.into_iter();
             outcomes
@@ -219,7 +218,7 @@ impl Service {
     async fn commit_uploads(
         &self,
         caller: &Caller,
-        action: AnyAction,
+        action: Action,
         count: usize,
         all: &mut Stored,
     ) -> Result<Vec<UploadOutcome>, ServiceError> {

@@ -13,11 +13,11 @@ use strongroom_domain::access::approvals::{self};
 use strongroom_domain::access::credentials::invitations::InvitationRecord;
 use strongroom_domain::access::credentials::setup::profiles_of_setup;
 use strongroom_domain::access::records::control::Control;
-use strongroom_domain::command::Reply;
-use strongroom_domain::latest::{AddedAction, Policy};
+use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::policy::Operation;
+use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::{AddedRow as _, Grown};
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{
@@ -119,7 +119,7 @@ impl Service {
     /// A line for the approver, if the request changes groups so that agents are told to encrypt.
     async fn encryption_by(&self, request: &GuardedRequest) -> Option<String> {
         let policy = Policy::stored(&self.requested_policy(request).await?).ok()?;
-        let counted = match self.effects_of_reveals(policy.released).await {
+        let counted = match self.effects_of_reveals(policy).await {
             Ok(effects) => effects.0.get(&PolicyEffect::StartsEncrypting)?.0.to_string(),
             Err(why) => format!("unknown ({})", why.message()),
         };
@@ -133,7 +133,7 @@ impl Service {
         request: RequireApprovalRequest,
     ) -> Result<TwoPersonControl, ServiceError> {
         self.authorize(caller, self.unless_root(caller, Operation::SetPolicy))?;
-        self.commit_added(caller, &request.request_id, AddedAction::RequireApproval(request.on)).await?;
+        self.commit_noted(caller, &request.request_id, Action::RequireApproval(request.on)).await?;
         tracing::info!(by = %caller.identity, on = request.on, "two-person control is switched");
         Ok(switch(&self.node.view()?)?)
     }
@@ -153,7 +153,7 @@ impl Service {
             );
             return Err(Invalid::new("name", expected).into());
         }
-        self.commit_added(caller, &request_id, AddedAction::LiftBlock(name)).await?;
+        self.commit_noted(caller, &request_id, Action::LiftBlock(name)).await?;
         Ok(LiftBlockResponse {})
     }
 
@@ -224,13 +224,13 @@ impl Service {
         Ok(self.read_state(move |view| queue::all(view, &caller, exemptions)).await?)
     }
 
-    async fn commit_added(
+    async fn commit_noted(
         &self,
         caller: &Caller,
         request_id: &str,
-        action: AddedAction,
+        action: Action,
     ) -> Result<(), ServiceError> {
-        let command = caller.command(wire::request_id(request_id)?, Grown::Added(action));
+        let command = caller.command(wire::request_id(request_id)?, action);
         match self.commit_and_wait(&command).await?.reply {
             Reply::Noted => Ok(()),
             other => Err(unexpected(&other)),

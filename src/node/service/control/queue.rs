@@ -6,8 +6,9 @@ use strongroom_domain::access::credentials::invitations::{INVITATIONS_MAX, Invit
 use strongroom_domain::command::Reply;
 use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::keys::sources::ImportLog;
-use strongroom_domain::latest::Policy;
+use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::is_second;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{Exemption, GuardedRequest, RequestedMachine, ShowRequestResponse};
 use strongroom_values::ids::{Identity, MachineId, RequestId, Role, Timestamp};
@@ -109,7 +110,7 @@ fn of_deed(rows: &dyn Rows, caller: &Caller, request: &Request) -> Result<Guarde
 fn details(rows: &dyn Rows, request: &Request) -> Result<Vec<String>, StateError> {
     Ok(match &request.deed {
         RequestedAction::SetPolicy { policy, .. } => {
-            difference::between(&Policy::in_force(rows)?.to_json(), &Policy::stored(policy)?.to_json())
+            difference::between(&lookup::policy(rows)?.to_json(), &Policy::stored(policy)?.to_json())
         }
         RequestedAction::Admit { invitation, public_key, .. } => vec![
             format!(

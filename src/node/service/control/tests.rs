@@ -2,8 +2,8 @@
 
 use strongroom_client::{Client, ClientError, ClientOptions};
 use strongroom_domain::access::credentials::revocation::ListPart;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::latest::Source;
 use strongroom_domain::salvage::{Change, LostChange};
 use strongroom_protocol::metadata::APPROVAL_KEY;
 use strongroom_protocol::proto::Consistency;
@@ -137,7 +137,7 @@ async fn a_stored_revocation_list_stops_the_very_next_approval() {
     let store = node.action_to_store(&list).unwrap();
     for part in ListPart::split(list.heading(), list.der()) {
         let action = store(list.heading().clone(), part);
-        assert!(matches!(action, Grown::Added(AddedAction::StoreRevokingList(..))));
+        assert!(matches!(action, Action::StoreRevokingList(..)));
         assert_eq!(node.propose(&node.own_command(action)).await.unwrap().reply, Reply::ListPartStored);
     }
     let after = grant().await;

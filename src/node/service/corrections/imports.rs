@@ -1,14 +1,14 @@
 //! What surrounds the rows of an import: the ids of their source, and the counts of what they change.
 
+use strongroom_domain::access::matching::StatedUsers;
+use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{ForeseenRow, ImportChanges, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::command::Action;
 use strongroom_domain::keys::sources::ImportLog;
-use strongroom_domain::latest::{AddedAction, RowDetails, SourceLink, StatedUsers};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::cache::Cached;
-use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::{
     self as proto, CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
 };
@@ -55,11 +55,7 @@ impl Service {
         if request.dry_run || (links.is_empty() && facts.is_empty()) {
             return Ok(JoinSourcesResponse { rows, waiting_users: None });
         }
-        let command = caller.import_command(Grown::Added(AddedAction::JoinSources {
-            links,
-            facts,
-            sealings: Vec::new(),
-        }));
+        let command = caller.import_command(Action::JoinSources { links, facts, sealings: Vec::new() });
         let committed = self.unless_removed(self.commit_to_end(command, None)).await?;
         self.node.wait_applied(committed.position.index).await?;
         Ok(JoinSourcesResponse { rows, waiting_users: committed.denial.map(waiting_users) })

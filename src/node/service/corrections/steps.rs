@@ -3,16 +3,16 @@
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::people::{Person, UserNames};
+use strongroom_domain::access::records::usage::Usage;
 use strongroom_domain::audit::facts::Facts;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
 use strongroom_domain::keys::sources::{ImportLog, KeySources};
-use strongroom_domain::latest::Usage;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::ComplianceRecord;
 use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::{Row, Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
 use strongroom_values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
@@ -189,7 +189,7 @@ fn undone(
 ) -> Result<Vec<StepChange>, StateError> {
     let records = AuditRecord::after(rows, audited, AUDIT_PAGE_MAX)?;
     let changes = records.iter().filter(|record| record.by == *by).filter_map(|record| {
-        let what = match record.event.released()? {
+        let what = match &record.event {
             AuditEvent::KeyStateChanged { state, .. } => format!("is {state}"),
             AuditEvent::KeyMoved { key_id, from_key_id, from_machine, .. } if key_id == from_key_id => {
                 format!("is moved back from {from_machine}")

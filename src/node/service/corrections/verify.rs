@@ -1,9 +1,9 @@
 //! Proof that the cluster has the secrets of a file, before the system that made the file is switched off.
 
+use strongroom_domain::access::Computer;
 use strongroom_domain::access::names::resolve;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::latest::Computer;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};

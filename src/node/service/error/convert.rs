@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::audit::journal::DegradedAsk;
 use strongroom_domain::command::{ApprovalAsked, Reply};
-use strongroom_domain::latest::Denial;
 use strongroom_domain::state::StateError;
 use strongroom_protocol::proto::RefusedRecord;
 use strongroom_protocol::wording;
@@ -238,7 +238,7 @@ pub fn needs_approval(asked: &ApprovalAsked) -> ServiceError {
 
 /// As [`needs_approval`], for a reveal without a quorum: only the node that has the request can approve it.
 pub fn needs_approval_alone(ask: &DegradedAsk) -> ServiceError {
-    let DegradedAsk { approval, expires_at, source: Source { node, .. }, .. } = ask;
+    let DegradedAsk { approval, expires_at, source: RecordedSource { node, .. }, .. } = ask;
     let why = format!(
         "another person must approve this reveal: request {approval}, which expires at {}. Only node \
          {node} has the request, because that node has no quorum",

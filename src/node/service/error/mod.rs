@@ -10,8 +10,9 @@ pub use convert::{degraded, needs_approval, needs_approval_alone, shared};
 pub(super) use convert::{degraded_reveal, key_changed, refused, unexpected, unknown_machine};
 pub use kind::ErrorKind;
 pub(super) use remote::{interrupted, is_broken};
+use strongroom_domain::access::Cause;
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::latest::{Cause, Denial};
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_protocol::metadata::{
     APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, EXPLANATION_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
     RETRY_AFTER_KEY,

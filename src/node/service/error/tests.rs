@@ -1,3 +1,4 @@
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_protocol::proto::peer::RelayedRefusal;
 use strongroom_values::ids::{Invalid, Timestamp};
 use strongroom_values::refusal::Refusal;
@@ -23,7 +24,7 @@ fn a_denial_has_the_cause_that_the_domain_finds_in_its_text() {
 #[test]
 fn a_typed_denial_keeps_its_cause_on_the_way_whatever_its_text_says() {
     let text = Refusal::Denied("a later wording about a user of it".to_owned());
-    let denied = ServiceError::refused(text, Some(strongroom_domain::latest::Denial::NotInGroups));
+    let denied = ServiceError::refused(text, Some(Denial::NotInGroups));
     let (relayed, sent) = (RelayedRefusal::from(denied.clone()), tonic::Status::from(denied.clone()));
     for error in [denied, relayed.into(), sent.into()] {
         assert_eq!(error.denial_cause(), Some(DenialCause::Scope));

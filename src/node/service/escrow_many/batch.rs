@@ -4,14 +4,15 @@ use std::collections::HashMap;
 use std::mem::take;
 use std::time::Duration;
 
+use strongroom_domain::access::matching::StatedUsers;
 use strongroom_domain::access::names::resolve;
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{
     ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES,
 };
 use strongroom_domain::command::filing::{Filing, SealedCopy};
 use strongroom_domain::command::{Action, EscrowAnswer, Escrowed, ImportedKey, Reply};
-use strongroom_domain::latest::{Denial, StatedUsers};
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::{

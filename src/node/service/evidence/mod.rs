@@ -219,7 +219,7 @@ impl Service {
             window = rest;
             let mut explained = Vec::with_capacity(page.len());
             for record in page {
-                let before = match record.event.released().and_then(PolicyVersion::set_by) {
+                let before = match PolicyVersion::set_by(&record.event) {
                     Some((version, _)) => self.find_policy(version.previous(), record.sequence).await?,
                     None => None,
                 };

@@ -8,11 +8,9 @@ use strongroom_domain::access::approvals::many::{
     self, ASKED_PER_ENTRY_MAX, AskMany, ManyRequest, Omission, Page, RevealMany,
 };
 use strongroom_domain::access::approvals::need::Need;
-use strongroom_domain::command::{Command, Reply};
-use strongroom_domain::latest::AddedAction;
+use strongroom_domain::command::{Action, Command, Reply};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, LeftOutKey, RevealManyRequest, RevealManyResponse, RevealedKey,
 };
@@ -114,7 +112,7 @@ impl Service {
         let asked = AskMany { reason, selection, machines };
         let command = |machines: &[MachineId]| {
             let part = AskMany { reason: asked.reason.clone(), selection, machines: machines.to_vec() };
-            caller.command(request_id, Grown::Added(AddedAction::AskMany(part)))
+            caller.command(request_id, Action::AskMany(part))
         };
         let deed = asked.deed();
         let mut open = self.read_many(|_, open| Ok(open)).await?;
@@ -213,7 +211,7 @@ impl Service {
         page: RevealMany,
         no_quorum: Option<NodeError>,
     ) -> Result<(), ServiceError> {
-        let command = |id, page| caller.command(id, Grown::Added(AddedAction::RevealMany(page)));
+        let command = |id, page| caller.command(id, Action::RevealMany(page));
         if let Some(no_quorum) = no_quorum {
             return self.decide_many_alone(command(request_id, page), no_quorum).await.map(drop);
         }

@@ -9,15 +9,15 @@ use bytes::Bytes;
 use strongroom_domain::access::approvals::reveal::Approval;
 use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::access::records::reason::Reason;
 use strongroom_domain::audit::journal::{DegradedAsk, JournalEntry, JournalEvent};
 use strongroom_domain::command::{Action, ApprovalAsked, Command, Reply, Reveal};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
-use strongroom_domain::latest::{AddedAction, Denial, Reason};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::lookup::{self, FoundKeys, Query};
-use strongroom_domain::state::growth::Grown;
 use strongroom_protocol::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
@@ -261,7 +261,7 @@ impl Service {
         }
         self.check_opens(caller, &reveal, wants_package).await?;
         let command = if hop == Hop::Escalated {
-            caller.command(request, Grown::Added(AddedAction::Escalate(reveal.clone())))
+            caller.command(request, Action::Escalate(reveal.clone()))
         } else {
             caller.command(request, Action::Reveal(reveal.clone()))
         };

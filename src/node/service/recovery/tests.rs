@@ -1,10 +1,9 @@
 //! Reveals through nodes of this process, whose state a test can damage.
 
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::{Command, Escrow};
-use strongroom_domain::state::growth::Grown;
 use strongroom_values::ids::{RequestId, Role};
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
@@ -34,8 +33,8 @@ async fn escrow_damaged(node: &Node) {
         request: RequestId(Uuid::new_v4()),
         at: now(),
         by: "spiffe://test/importer/import".parse().unwrap(),
-        source: Source { node: node.options().id, address: "192.0.2.1:1".to_owned() }.into(),
-        action: Grown::Released(Action::Escrow(escrow)),
+        source: RecordedSource { node: node.options().id, address: "192.0.2.1:1".to_owned() }.into(),
+        action: Action::Escrow(escrow),
     };
     let reply = node.propose(&command).await.unwrap().reply;
     assert!(matches!(reply, Reply::Escrowed(_)), "{reply:?}");
@@ -48,7 +47,7 @@ fn denied(node: &Node) -> Vec<bool> {
         AuditEvent::Reveal { denied, .. } => Some(denied.is_some()),
         _ => None,
     };
-    records.into_iter().filter_map(|record| denied(record.event.released()?.clone())).collect()
+    records.into_iter().filter_map(|record| denied(record.event.clone())).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -129,12 +128,9 @@ async fn denials_by_role_are_audited_for_recover_and_approval() {
     let records = AuditRecord::after(&node.view().unwrap(), before, 9).unwrap();
     let [tried, decided] = &records[..] else { panic!("{records:?}") };
     assert!(
-        matches!(&tried.event, Grown::Released(AuditEvent::Reveal { denied: Some(_), reason, .. }) if reason == "curious")
+        matches!(&tried.event, AuditEvent::Reveal { denied: Some(_), reason, .. } if reason == "curious")
     );
-    assert!(
-        matches!(&decided.event, Grown::Released(AuditEvent::ApprovalRefused { granted: true, .. })),
-        "{decided:?}"
-    );
+    assert!(matches!(&decided.event, AuditEvent::ApprovalRefused { granted: true, .. }), "{decided:?}");
     assert!(records.iter().all(|record| record.by.role == Role::Auditor));
     running.stop().await;
 }

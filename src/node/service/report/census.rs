@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::disk::machines::MachineSink;
+use strongroom_domain::access::Computer;
 use strongroom_domain::access::credentials::scope::Members;
+use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::sources::SecretRecord;
-use strongroom_domain::latest::{CompliancePolicy, Computer};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::census::{LineOrder, MachineLine, MachinePortrait, TREND_WEEKS};
 pub use strongroom_domain::reports::kept::KeptCensus;
@@ -298,7 +299,7 @@ impl Service {
         let unwanted = self.draining.child_token();
         let _until_the_caller_leaves = unwanted.clone().drop_guard();
         let count = move || {
-            let (policy, reveals, _slot) = (policy_in(&sink)?.released, sink.reveals()?, slot);
+            let (policy, reveals, _slot) = (policy_in(&sink)?, sink.reveals()?, slot);
             let bundles = sink.bundles()?.map(|bundle| check_is_wanted(&unwanted).and(bundle));
             let mut census = KeptCensus::count(bundles, &query, policy, &reveals)?;
             census.position = position;

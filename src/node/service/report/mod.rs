@@ -143,7 +143,7 @@ impl Service {
                 let (sink, position) =
                     self.node.maintenance.reports.take_machines(spool.clone(), as_of).await?;
                 let (policy, policy_version) =
-                    (census::policy_in(&sink)?.released, sink.policy().map_or(0, |record| record.version));
+                    (census::policy_in(&sink)?, sink.policy().map_or(0, |record| record.version));
                 Ok(ReportSource {
                     data: SourceData::Machines(Box::new(sink)),
                     policy,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strongroom_domain::access::MachineAccess;
-use strongroom_domain::compliance::Exemption;
-use strongroom_domain::latest::{AgentMode, CompliancePolicy, ModeSubject};
+use strongroom_domain::compliance::mode::{AgentMode, ModeSubject};
+use strongroom_domain::compliance::{CompliancePolicy, Exemption};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::ComplianceRecord;
 use strongroom_domain::policy::Operation;
@@ -181,7 +181,7 @@ impl Service {
         if (&old.approval, &old.groups) == (&new.approval, &new.groups) {
             return Ok(effects);
         }
-        let compliance = CompliancePolicy::in_force(&self.node.view()?)?;
+        let compliance = lookup::compliance_policy(&self.node.view()?)?;
         compliance.check_members(&new)?;
         let compliance = [compliance.clone(), compliance.with_members(&new)];
         let _slot = self.streams.reports.take()?;

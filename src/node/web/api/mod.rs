@@ -25,7 +25,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use strongroom_domain::latest::Credential;
+use strongroom_domain::access::credentials::source::Credential;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_util::opaque::OpaqueArc;

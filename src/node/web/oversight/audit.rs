@@ -10,7 +10,6 @@ use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::context::PolicyVersion;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
 use strongroom_domain::audit::{AuditEvent, line};
-use strongroom_domain::latest::Event;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::audit_part::Part;
 use strongroom_protocol::proto::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
@@ -107,7 +106,7 @@ pub struct RecordAnswer {
     #[serde(skip)]
     pub cause: Option<DenialCause>,
     #[serde(skip)]
-    event: Event,
+    event: AuditEvent,
 }
 
 impl RecordAnswer {
@@ -125,11 +124,9 @@ impl RecordAnswer {
         let reason = [details, &details["reveal"], &details["ask"]]
             .into_iter()
             .find_map(|part| part["reason"].as_str());
-        let denial = match parsed.event.released() {
-            Some(AuditEvent::RevealReconciled { reveal, .. }) => {
-                reveal.denied.as_ref().map(ToString::to_string)
-            }
-            Some(AuditEvent::ApprovalDecisionReconciled { decision, .. }) => {
+        let denial = match &parsed.event {
+            AuditEvent::RevealReconciled { reveal, .. } => reveal.denied.as_ref().map(ToString::to_string),
+            AuditEvent::ApprovalDecisionReconciled { decision, .. } => {
                 decision.denied.as_ref().map(ToString::to_string)
             }
             _ => details["denied"].as_str().map(str::to_owned),
@@ -158,7 +155,7 @@ impl RecordAnswer {
 
     /// The version of a policy that this record sets, with every setting.
     pub fn policy(&self) -> Option<(PolicyVersion, Value)> {
-        let (version, policy) = PolicyVersion::set_by(self.event.released()?)?;
+        let (version, policy) = PolicyVersion::set_by(&self.event)?;
         Some((version, serde_json::from_str(&version.written_out(policy)).ok()?))
     }
 
@@ -259,7 +256,7 @@ fn piece_of(part: Option<Part>, is_csv: bool) -> Result<Vec<u8>, ServiceError> {
 
 /// The policy that `record` replaced; `None` if it changed none, or the record of that version has expired.
 pub async fn policy_before(by: Overseer<'_>, record: &RecordAnswer) -> Result<Option<Value>, ServiceError> {
-    let Some((version, _)) = record.event.released().and_then(PolicyVersion::set_by) else { return Ok(None) };
+    let Some((version, _)) = PolicyVersion::set_by(&record.event) else { return Ok(None) };
     by.announce_long_answer(Operation::ReadAudit);
     let before = by.service().replaced_policy(&by.caller(Operation::ReadAudit), version, record.seq).await?;
     Ok(before.and_then(|before| serde_json::from_str(&before).ok()))

@@ -4,8 +4,9 @@ use axum::response::Response;
 use futures_util::stream::{StreamExt as _, try_unfold};
 use serde::Serialize;
 use serde_json::Value;
-use strongroom_domain::latest::{CompliancePolicy, Policy};
+use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::policy::document::Policy;
 use strongroom_protocol::proto::{
     DecideExemptionRequest, Exemption, ListExemptionsRequest, ListExemptionsResponse,
     RequestExemptionRequest, SetCompliancePolicyRequest, SetPolicyRequest,
@@ -92,7 +93,7 @@ impl PolicyKind {
         let effects = match self {
             Self::Reveals => {
                 by.service()
-                    .preview_reveals(&by.caller(Operation::SetPolicy), Policy::from_json(policy)?.released)
+                    .preview_reveals(&by.caller(Operation::SetPolicy), Policy::from_json(policy)?)
                     .await?
             }
             Self::Compliance => {

@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::compliance::{ExemptionRuling, Reason};
-use strongroom_domain::latest::{AddedEvent, Event};
 use strongroom_domain::machines::reported::DeviceError;
 use strongroom_values::ids::Identity;
 use strongroom_values::key_state::KeyState;
@@ -87,35 +86,27 @@ impl Reader {
 }
 
 /// What a record says has happened. There is no catch-all arm, so a new event must get its words.
-pub fn event(event: &Event, is_denied: bool) -> &'static str {
+pub fn event(event: &AuditEvent, is_denied: bool) -> &'static str {
     use AuditEvent::*;
-    let event = match event {
-        Event::Released(event) => event,
-        Event::Added(added) => match *added {
-            AddedEvent::NodeMoved { .. } => return "Node moved",
-            AddedEvent::ChangeSalvaged { .. } => return "Lost change brought back",
-            AddedEvent::UnusualRecovery { .. } => return "Unusual recovery",
-            AddedEvent::DriveChanged { .. } => return "Drive changed by its agent",
-            AddedEvent::ControlSwitched { is_on: true } => return "Two-person control switched on",
-            AddedEvent::ControlSwitched { .. } => return "Two-person control switched off",
-            AddedEvent::RequestMade { .. } => return "Approval requested",
-            AddedEvent::RequestDecided { granted: true, .. } => return "Approval given",
-            AddedEvent::RequestDecided { .. } => return "Approval denied",
-            AddedEvent::UsersImported { .. } => return "Users changed by an import",
-            AddedEvent::ClusterUpgraded { .. } => return "Cluster upgraded",
-            AddedEvent::BlockLifted { .. } => return "Block lifted",
-            AddedEvent::AccountSwitched { is_enabled: true, .. } => return "Account enabled",
-            AddedEvent::AccountSwitched { .. } => return "Account disabled",
-        },
-    };
     match event {
         Reveal { .. } | RevealReconciled { .. } if is_denied => "Key requested",
         Reveal { .. } | RevealReconciled { .. } => "Key shown",
+        NodeMoved { .. } => "Node moved",
+        ChangeSalvaged { .. } => "Lost change brought back",
+        UnusualRecovery { .. } => "Unusual recovery",
+        DriveChanged { .. } => "Drive changed by its agent",
+        ControlSwitched { is_on: true } => "Two-person control switched on",
+        ControlSwitched { .. } => "Two-person control switched off",
+        UsersImported { .. } => "Users changed by an import",
+        ClusterUpgraded { .. } => "Cluster upgraded",
+        BlockLifted { .. } => "Block lifted",
+        AccountSwitched { is_enabled: true, .. } => "Account enabled",
+        AccountSwitched { .. } => "Account disabled",
         RevealRepeated { .. } => "Request for a key repeated",
-        ApprovalAsked { .. } | ApprovalAskReconciled { .. } => "Approval requested",
+        ApprovalAsked { .. } | ApprovalAskReconciled { .. } | RequestMade { .. } => "Approval requested",
         ApprovalAskedAgain { .. } => "Approval requested again",
-        ApprovalDecided { granted: true, .. } => "Approval given",
-        ApprovalDecided { .. } => "Approval denied",
+        ApprovalDecided { granted: true, .. } | RequestDecided { granted: true, .. } => "Approval given",
+        ApprovalDecided { .. } | RequestDecided { .. } => "Approval denied",
         ApprovalDecisionReconciled { decision, .. } => match (&decision.denied, decision.granted) {
             (Some(_), _) => "Decision not accepted",
             (None, true) => "Approval given",
@@ -210,7 +201,7 @@ mod tests {
     use strongroom_domain::access::people::NameSource;
     use strongroom_domain::access::records::assignments::EndCause;
     use strongroom_domain::access::records::devices::TrustLevel;
-    use strongroom_domain::latest::{HardwareTest, SecureBootBinding};
+    use strongroom_domain::compliance::agent::{HardwareTest, SecureBootBinding};
     use strongroom_domain::machines::reported::Code;
     use strongroom_domain::reports::census::{BY_URGENCY, UNPROTECTED};
     use strongroom_values::requirements::MayChange;

@@ -4,9 +4,9 @@
 use askama::Template;
 use axum::response::Response;
 use strongroom_domain::access::approvals::need::Need;
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::audit::key_requests::{ApprovalSteps, KeyRequest, RequestState};
 use strongroom_domain::command::Reveal;
-use strongroom_domain::latest::Denial;
 use strongroom_protocol::proto::{DecideApprovalRequest, ListApprovalsRequest};
 use strongroom_values::ids::{Identity, Role};
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
-use strongroom_domain::latest::{Cause, SplitRecord};
+use strongroom_domain::access::Cause;
+use strongroom_domain::access::matching::SplitRecord;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::search::FoundBy;
 use strongroom_domain::reports::search::summary::NoKey;

@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn every_reason_has_words_of_its_own() {
         let mut seen = BTreeSet::new();
-        for reason in strongroom_domain::latest::Reason::all() {
+        for reason in strongroom_domain::access::records::reason::Reason::all() {
             let words = Language::ENGLISH.find("key_reason", reason.code());
             assert!(words.is_some_and(|words| seen.insert(words)), "{reason}");
         }

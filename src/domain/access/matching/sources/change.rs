@@ -15,7 +15,7 @@ use crate::access::records::witnesses::imports_supporting_id;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, UNRECORDED};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// What a [`SourceLink`] changes.

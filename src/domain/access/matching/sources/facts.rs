@@ -13,7 +13,7 @@ use crate::access::records::witnesses::imports_supporting_id;
 use crate::keys::KeyRecord;
 use crate::keys::sources::ImportLog;
 use crate::machines::MachineRecord;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most facts of one row: one about its key or its owner, one about its computer, and one about another computer that

@@ -48,7 +48,7 @@ use crate::access::records::renames::Renames;
 use crate::access::records::usage::Usage;
 use crate::keys::{self, KeyRecord};
 use crate::machines;
-use crate::state::growth::AddedRow as _;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, StateError};
 
 /// An imported row that has its source's ID for the computer.

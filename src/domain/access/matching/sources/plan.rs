@@ -15,7 +15,7 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::undos::undone_among;
 use crate::access::records::usage::Usage;
 use crate::keys::sources::KeySources;
-use crate::state::growth::{AddedRow as _, Hosted};
+use crate::state::keyed::{Keyed, KeyedRow as _};
 use crate::state::{Rows, StateError};
 
 /// What an import does with the row of a [`SourceLink`].
@@ -46,7 +46,7 @@ pub struct LinkPlan {
 /// The stored rows of a computer that the row may belong to. They are empty if the computer is new.
 pub(super) struct Candidate {
     access: Arc<MachineAccess>,
-    usage: Arc<Hosted<Usage>>,
+    usage: Arc<Keyed<Usage>>,
     /// Of the imports that have listed Entra devices for the computer, those that were undone.
     undone: BTreeSet<RequestId>,
 }
@@ -208,7 +208,7 @@ impl SourceLink {
 impl Candidate {
     pub fn read(rows: &dyn Rows, id: MachineId) -> Result<Self, StateError> {
         let usage = Usage::shared(rows, &id.row_key())?;
-        let usage = usage.unwrap_or_else(|| Hosted::new(&id.row_key(), Usage::none(id.clone())).into());
+        let usage = usage.unwrap_or_else(|| Keyed { key: id.row_key(), row: Usage::none(id.clone()) }.into());
         let undone = undone_among(rows, usage.listings.iter().flat_map(|listing| &listing.imports))?;
         Ok(Self {
             access: lookup::shared_access(rows, &id)?.unwrap_or_else(|| MachineAccess::none(id).into()),

@@ -15,8 +15,7 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::{Installation, host_of};
 use crate::keys::rotation::MachineKeyState;
 use crate::machines::reported::contact::is_contact_due;
-use crate::state::features::{FeatureLevelRecord, LevelFields};
-use crate::state::growth::AddedRow as _;
+use crate::state::features::FeatureLevelRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -222,5 +221,5 @@ fn keys_stored_before_proofs(
 /// Since when the cluster has recorded which device sent a key.
 pub(crate) fn proofs_since(rows: &dyn Rows) -> Result<Timestamp, StateError> {
     let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
-    Ok(LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since))
+    Ok(level.proofs_since.unwrap_or(level.raised_at))
 }

@@ -1,15 +1,16 @@
 //! What agents say of their own work, and the recoveries that may be their fault.
 
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::journal::JournalEntry;
 use strongroom_domain::audit::journal::degraded::{PendingEntries, Situation, judge_reveal};
-use strongroom_domain::command::{Command, Contact};
-use strongroom_domain::latest::RecoveryCause::{self, AfterChange, TwiceInAWeek};
-use strongroom_domain::latest::{AddedAction, AddedEvent, AgentRecord, AgentReport};
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::command::{Action, Command, Contact};
+use strongroom_domain::compliance::agent::AgentReport;
+use strongroom_domain::compliance::agent_record::AgentRecord;
+use strongroom_domain::compliance::agent_record::RecoveryCause::{self, AfterChange, TwiceInAWeek};
 use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
-use strongroom_domain::state::growth::{AddedRow as _, Grown};
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_values::ids::{JournalPlace, LogPosition};
 use strongroom_values::tally::HOUR_MS;
 
@@ -28,7 +29,7 @@ impl Fleet {
 
     fn try_to_tell(&mut self, by: &Caller, report: MachineReport, own: AgentReport) -> Reply {
         let mut command = self.command(by, Action::SignOut(0));
-        command.action = Grown::Added(AddedAction::ReportAgent { report: Box::new(report), own });
+        command.action = Action::ReportAgent { report: Box::new(report), own };
         let position = LogPosition { term: 1, index: self.replica.index };
         command.apply(&mut self.replica.state, position).unwrap().reply
     }
@@ -50,7 +51,7 @@ impl Fleet {
     /// The cause in each audit record of an unusual recovery.
     pub(super) fn alarms(&self) -> Vec<RecoveryCause> {
         let cause = |record: AuditRecord| match record.event {
-            Grown::Added(AddedEvent::UnusualRecovery { cause, .. }) => Some(cause),
+            AuditEvent::UnusualRecovery { cause, .. } => Some(cause),
             _ => None,
         };
         AuditRecord::after(&self.replica.state, 0, 999).unwrap().into_iter().filter_map(cause).collect()
@@ -98,10 +99,7 @@ fn a_change_is_audited_once_and_a_flood_of_them_once_in_ten_minutes() {
     let mut fleet = Fleet::with_agent();
     let audited = |fleet: &Fleet| {
         let trail = AuditRecord::after(&fleet.replica.state, 0, 999).unwrap();
-        trail
-            .iter()
-            .filter(|record| matches!(record.event, Grown::Added(AddedEvent::DriveChanged { .. })))
-            .count()
+        trail.iter().filter(|record| matches!(record.event, AuditEvent::DriveChanged { .. })).count()
     };
     let own = changed(fleet.now);
     for days in [0, 1] {

@@ -1,19 +1,20 @@
 //! Typed credentials and denials.
 
 use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::Credential;
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::command::Command;
-use strongroom_domain::latest::{Answer, AuditFields, Credential, Denial, StoredCommand};
-use strongroom_domain::state::encoding::{decode, encode};
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::audit::{AuditRecord, AuditedDenial};
+use strongroom_domain::command::{Answer, Command};
+use strongroom_domain::state::keyed::KeyedRow as _;
+use strongroom_domain::state::record::{decode, encode};
 use strongroom_domain::testing::reveal;
 use strongroom_values::ids::LogPosition;
 
 use super::*;
 
 fn forwarded(command: &Command) -> Command {
-    decode::<StoredCommand<'_>>(&encode(&command.stored())).unwrap().into_command()
+    decode::<Command>(&encode(&command)).unwrap()
 }
 
 impl Fleet {
@@ -68,7 +69,7 @@ fn a_denial_has_its_rule_in_the_answer_in_a_retry_and_beside_its_record() {
     assert_eq!((answer.denial, &answer), (denial, &fleet.sent(&asked)));
     assert_eq!(decode::<Answer>(&encode(&answer)).unwrap(), answer);
 
-    let stored = |fleet: &Fleet| AuditFields::list(&fleet.replica.state, &[], None, 9).unwrap();
+    let stored = |fleet: &Fleet| AuditedDenial::list(&fleet.replica.state, &[], None, 9).unwrap();
     assert_eq!(stored(&fleet).pop().and_then(|fields| fields.denial), denial);
     let record = fleet.replica.state.all::<AuditRecord>().unwrap().pop().unwrap();
     assert_eq!(record.denial_cause(&fleet.replica.state).unwrap(), Some(DenialCause::User));

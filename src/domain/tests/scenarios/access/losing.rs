@@ -3,10 +3,8 @@
 use strongroom_domain::access::credentials::enrolment::is_enrolled;
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
 use strongroom_domain::command::filing::{Correction, Filing};
-use strongroom_domain::command::{Command, SalvageOutcome};
-use strongroom_domain::latest::AddedAction;
+use strongroom_domain::command::{Action, Command, SalvageOutcome};
 use strongroom_domain::salvage::{ChangeReader, LostChange, Revealers};
-use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_values::ids::LogPosition;
 
@@ -39,16 +37,16 @@ impl Fleet {
         changes_of(&std::mem::replace(&mut self.replica.state, backup))
     }
 
-    pub(super) fn run_added(&mut self, by: &Caller, action: AddedAction) -> Reply {
+    pub(super) fn run_added(&mut self, by: &Caller, action: Action) -> Reply {
         let command = self.command(by, Action::ExpireAudit);
         let position = LogPosition { term: 2, index: self.replica.index };
-        let command = Command { action: Grown::Added(action), ..command };
+        let command = Command { action, ..command };
         command.apply(&mut self.replica.state, position).unwrap().reply
     }
 
     /// The kinds of the changes that are not known, with `?` if they need a person and `!` if they are refused.
     pub(super) fn offer_changes(&mut self, changes: &[LostChange], is_handed_over: bool) -> Vec<String> {
-        let action = AddedAction::SalvageChanges { changes: changes.to_vec(), is_handed_over };
+        let action = Action::SalvageChanges { changes: changes.to_vec(), is_handed_over };
         let Reply::Salvaged(outcomes) = self.run_added(&olga(), action) else { panic!() };
         let word = |(lost, outcome): (&LostChange, _)| {
             let mark = match outcome {

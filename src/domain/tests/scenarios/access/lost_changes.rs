@@ -1,11 +1,9 @@
 //! Endings and enrolments that come back to a cluster which has lost them.
 
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::filing::Correction;
-use strongroom_domain::latest::AddedEvent;
 use strongroom_domain::salvage::Change;
-use strongroom_domain::state::growth::Grown;
 
 use super::losing::*;
 use super::*;
@@ -28,7 +26,7 @@ fn a_revoked_person_stays_revoked_and_nobody_gains_a_role() {
     assert_eq!(fleet.staff(), ["ivan (operator)"]);
     let trail = AuditRecord::after(&fleet.replica.state, 0, 99).unwrap();
     let is_hers = |record: &&AuditRecord| {
-        matches!(&record.event, Grown::Added(AddedEvent::ChangeSalvaged { about, made_by: Some(by), .. })
+        matches!(&record.event, AuditEvent::ChangeSalvaged { about, made_by: Some(by), .. }
             if about == "hanna" && by.name == "olga")
     };
     let record = trail.iter().find(is_hers).unwrap();

@@ -2,13 +2,12 @@
 
 use strongroom_domain::access::records::key_past::KeyPast;
 use strongroom_domain::command::filing::Correction;
-use strongroom_domain::command::{SalvageOutcome, SalvagedKey};
-use strongroom_domain::latest::AddedAction;
+use strongroom_domain::command::{Action, SalvageOutcome, SalvagedKey};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::salvage::{
     Change, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange, Quota,
 };
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::day;
@@ -36,7 +35,7 @@ fn a_refused_command_gives_no_change_and_no_old_node_closes_the_help_desk() {
     assert_eq!((fleet.merge(&lost), rule(&fleet)), (vec!["policy-set".into()], WithoutQuorum::Deny));
     fleet.set_policy(r#"{"without_quorum": "approve"}"#);
     assert_eq!(fleet.merge(&lost), [""; 0]);
-    let action = AddedAction::SalvageChanges { changes: lost, is_handed_over: false };
+    let action = Action::SalvageChanges { changes: lost, is_handed_over: false };
     assert!(matches!(fleet.run_added(&caller(Role::Operator, "ops"), action), Reply::Refused(_)));
 }
 
@@ -156,7 +155,7 @@ fn old_nodes_hand_over_only_so_much_and_salvage_brings_the_rest() {
     let kept = [1, 1, 2].map(|number| {
         let key = escrow(number).to_record(KeyState::Active, &olga().0, fleet.now, LogPosition::default());
         let keys = vec![SalvagedKey { key, history: None, seen: Vec::new(), instead_of: None }];
-        fleet.run_added(&caller(Role::Node, "1"), AddedAction::HandedOverKeys(keys))
+        fleet.run_added(&caller(Role::Node, "1"), Action::HandedOverKeys(keys))
             == Reply::Salvaged(vec![SalvageOutcome::Kept])
     });
     assert_eq!(kept, [true, false, false]);

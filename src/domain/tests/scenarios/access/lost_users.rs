@@ -5,7 +5,7 @@ use strongroom_domain::access::records::releases::may_return;
 use strongroom_domain::access::records::usage::Usage;
 use strongroom_domain::command::filing::Correction;
 use strongroom_domain::salvage::{CHANGE_MAX_BYTES, HandedOver};
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 
 use super::undone_releases::Step::{self, *};
 use super::undone_releases::{UPN, beginning, check_stays_out, follow, steps};

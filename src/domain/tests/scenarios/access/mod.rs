@@ -36,7 +36,7 @@ use std::sync::Arc;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
-use strongroom_domain::access::credentials::source::{Source, Subject};
+use strongroom_domain::access::credentials::source::{RecordedSource, Subject};
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge};
 use strongroom_domain::access::names::{domain_by, sealed_for};
@@ -71,10 +71,10 @@ struct Fleet {
 
 /// A caller with its credential.
 #[derive(Debug, Clone)]
-struct Caller(Identity, Source);
+struct Caller(Identity, RecordedSource);
 
 fn caller(role: Role, name: &str) -> Caller {
-    Caller(identity(role, name), Source { node: 1, address: "192.0.2.7".to_owned() })
+    Caller(identity(role, name), RecordedSource { node: 1, address: "192.0.2.7".to_owned() })
 }
 
 /// An agent whose certificate was issued by hand.

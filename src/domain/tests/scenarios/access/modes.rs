@@ -1,7 +1,7 @@
 //! The mode of each computer's agent, and the computers that wait for their OU.
 
 use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::latest::{self, AgentMode, ModeDecision, ModeSubject};
+use strongroom_domain::compliance::mode::{AgentMode, ModeDecision, ModeSubject};
 use strongroom_domain::machines::reported::Code;
 use strongroom_domain::reports::Bundle;
 use strongroom_values::words::{
@@ -27,7 +27,7 @@ impl Fleet {
     /// The decision for an agent that calls as `called`. The rows of a report must give the same.
     fn decision(&self, machine: &str, called: &str) -> ModeDecision {
         let state = &self.replica.state;
-        let policy = latest::CompliancePolicy::in_force(state).unwrap();
+        let policy = lookup::compliance_policy(state).unwrap();
         let decision = policy.decide(&ModeSubject::read(state, &id(machine), &id(called)).unwrap());
         if let Some(known) = lookup::machine(state, &id(machine)).unwrap().filter(|_| machine == called) {
             assert_eq!(policy.decide(&Bundle::read(state, known).unwrap().mode_subject()), decision);
@@ -126,8 +126,7 @@ fn a_group_that_comes_first_overrules_the_mode_or_the_settings_of_another() {
         (r#"{"group": "lab", "may_change": "everything"}"#, false),
     ] {
         let fleets = [&[lab][..], &[pilot, lab]].map(|groups| Fleet::with_modes("everything", groups));
-        let [old, new] =
-            fleets.each_ref().map(|own| latest::CompliancePolicy::in_force(&own.replica.state).unwrap());
+        let [old, new] = fleets.each_ref().map(|own| lookup::compliance_policy(&own.replica.state).unwrap());
         let subject =
             ModeSubject::read(&fleets[0].replica.state, &id("PILOT-LAB"), &id("PILOT-LAB")).unwrap();
         assert_eq!(old.overruled_by(&new, &subject).contains("lab"), is_overruled, "{lab}");

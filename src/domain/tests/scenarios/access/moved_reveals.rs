@@ -1,13 +1,11 @@
 //! A reveal stays in the reports of every machine that its key has belonged to.
 
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::audit::query::{Filter, Window};
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::filing::Correction;
-use strongroom_domain::latest::AddedEvent;
 use strongroom_domain::reports::{AuditedRequest, RecoveryFilter};
-use strongroom_domain::state::growth::Grown;
 use strongroom_trail::line::LINE_MAX_BYTES;
 use strongroom_values::limits::USERS_MAX;
 
@@ -132,8 +130,7 @@ fn an_import_of_users_is_found_by_each_of_its_machines_and_users() {
     });
     fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(rows.into()));
     let imports = |filter: Filter| {
-        let is_import =
-            |own: &&AuditRecord| matches!(own.event, Grown::Added(AddedEvent::UsersImported { .. }));
+        let is_import = |own: &&AuditRecord| matches!(own.event, AuditEvent::UsersImported { .. });
         records(&fleet, &filter).iter().filter(is_import).count()
     };
     assert_eq!(["ceo-1", "OWN-PC", "OTHER"].map(|machine| imports(about(machine, &[]))), [1, 1, 0]);
@@ -157,7 +154,7 @@ fn the_records_of_a_large_import_fit_into_the_lines_of_an_export() {
     let mut listed = 0;
     for record in records(&fleet, &Filter::default()) {
         assert!(record.line().len() <= LINE_MAX_BYTES);
-        if let Grown::Added(AddedEvent::UsersImported { machines, .. }) = record.event {
+        if let AuditEvent::UsersImported { machines, .. } = record.event {
             listed += machines.len();
         }
     }

@@ -6,7 +6,6 @@ use strongroom_domain::audit::journal::JournalEntry;
 use strongroom_domain::audit::journal::degraded::{DegradedOutcome, PendingEntries, Situation, judge_reveal};
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::BackupAction;
-use strongroom_domain::state::growth::Grown;
 use strongroom_values::ids::{JournalPlace, LogPosition};
 
 use super::*;
@@ -87,7 +86,7 @@ fn a_reveal_that_was_committed_too_is_recorded_once_if_the_clock_of_its_node_was
     let place = JournalPlace { journal: Uuid::nil(), sequence: 1 };
     fleet.run(&caller(Role::Node, "1"), Action::Reconcile(JournalEntry { place, previous: [0; 32], what }));
     let last = AuditRecord::after(&fleet.replica.state, 0, 99).unwrap().pop().unwrap();
-    assert!(matches!(last.event, Grown::Released(AuditEvent::RevealRepeated { .. })), "{last:?}");
+    assert!(matches!(last.event, AuditEvent::RevealRepeated { .. }), "{last:?}");
 }
 
 #[test]

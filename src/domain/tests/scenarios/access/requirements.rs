@@ -2,7 +2,6 @@
 
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::compliance::CompliancePolicy;
-use strongroom_domain::latest;
 use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::reports::census::{Census, MachineLine};
 use strongroom_domain::reports::{Bundle, MachineQuery};
@@ -168,7 +167,7 @@ fn may_change_is_checked() {
         (r#"{"may_change": "nothing"}"#, "policy.may_change"),
         (r#"{"groups": [{"group": "lab", "may_change": "nothing"}]}"#, "policy.groups[0].may_change"),
     ] {
-        let wrong = latest::CompliancePolicy::from_json(&policy.replace("nothing", "little"));
+        let wrong = CompliancePolicy::from_json(&policy.replace("nothing", "little"));
         assert_eq!(wrong.unwrap_err().field, field);
     }
 }
@@ -189,7 +188,7 @@ fn may_change_is_not_ended_by_a_policy_that_leaves_it_out() {
         (for_lab, r#"{"may_change": "everything"}"#, false),
         (for_lab, r#"{"groups": [{"group": "kiosks", "may_change": "everything"}]}"#, false),
     ] {
-        let checked = latest::CompliancePolicy::from_json(old).unwrap().check_successor(new);
+        let checked = CompliancePolicy::from_json(old).unwrap().check_successor(new);
         assert_eq!(checked.is_ok(), is_taken, "{old} {new}");
     }
 }

@@ -5,7 +5,6 @@ use strongroom_domain::apply::salvaged;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::command::filing::{Correction, Filing};
-use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 
 use super::*;
@@ -99,9 +98,7 @@ fn an_officer_releases_a_returned_key_with_one_audit_record() {
         fleet.restore_key(1);
         assert_eq!(fleet.gets(ADA), [1]);
         let trail: Vec<AuditRecord> = fleet.replica.state.all().unwrap();
-        let is_change = |record: &&AuditRecord| {
-            matches!(record.event, Grown::Released(AuditEvent::KeyStateChanged { .. }))
-        };
+        let is_change = |record: &&AuditRecord| matches!(record.event, AuditEvent::KeyStateChanged { .. });
         assert_eq!(trail.iter().filter(is_change).count(), 1);
     }
 }

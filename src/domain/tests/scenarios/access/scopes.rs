@@ -3,6 +3,7 @@
 use strongroom_domain::access::approvals::reveal::DecideApproval;
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
 use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::audit::journal::degraded::{PendingEntries, Situation, judge_approval, judge_reveal};
 use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
@@ -84,7 +85,7 @@ impl Fleet {
     }
 }
 
-fn alone(source: &strongroom_domain::latest::Source, request: u128) -> Situation<'_> {
+fn alone(source: &Source, request: u128) -> Situation<'_> {
     let request = RequestId(Uuid::from_u128(request));
     Situation { request, drawn: request, source, quorum_age_ms: None, position: LogPosition::default() }
 }
@@ -261,7 +262,7 @@ fn a_lost_narrowing_of_a_group_limits_its_desk_and_releases_no_agent() {
     assert_eq!(told.may_change, Some(strongroom_values::requirements::MayChange::Nothing));
 
     // No edit of the group lifts the limit in passing.
-    let mut edited = strongroom_domain::latest::Policy::in_force(&fleet.replica.state).unwrap();
+    let mut edited = lookup::policy(&fleet.replica.state).unwrap();
     edited.groups.get_mut("berlin").unwrap().reverse();
     fleet.set_policy(&edited.to_json());
     assert_eq!(fleet.shown_to(&berlin), [1]);
@@ -270,7 +271,8 @@ fn a_lost_narrowing_of_a_group_limits_its_desk_and_releases_no_agent() {
     edited.groups.get_mut("berlin").unwrap().retain(|pattern| pattern != "BER-*");
     fleet.set_policy(&edited.to_json());
     assert_eq!(fleet.shown_to(&berlin), [0; 0]);
-    fleet.set_policy(&edited.released.to_json());
+    edited.desk_groups.clear();
+    fleet.set_policy(&edited.to_json());
     assert_eq!(fleet.shown_to(&berlin), [2]);
 }
 

@@ -1,7 +1,7 @@
 //! The search finds what callers say, and tells no role more than it may know.
 
 use strongroom_domain::access::credentials::scope::{Members, Scope};
-use strongroom_domain::latest::SplitRecord;
+use strongroom_domain::access::matching::SplitRecord;
 use strongroom_domain::policy::must_name_user;
 use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::{FoundBy, FoundMachine, SearchResult, search};

@@ -1,7 +1,7 @@
 //! Imports that have different names for one person.
 
+use strongroom_domain::access::{Computer, ComputerFacts};
 use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::latest::{Computer, ComputerFacts};
 
 use super::*;
 

@@ -15,7 +15,6 @@ use strongroom_domain::reports::kept::{CensusKeeper, ChangedRows, DetailCounts, 
 use strongroom_domain::reports::{
     Bundle, Cell, Condition, MachineFilter, MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup,
 };
-use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::apply;
 use strongroom_values::ids::{LogPosition, Timestamp};
@@ -205,8 +204,7 @@ proptest! {
         for (index, (command, at)) in (1..).zip(commands.iter_mut().zip(times)) {
             command.at = at;
             spread(&mut command.at);
-            let Grown::Released(action) = &mut command.action else { unreachable!() };
- match action {
+            match &mut command.action {
                 Action::ReportCompliance(reports) => reports.iter_mut().for_each(|report| spread(&mut report.at)),
                 Action::NoteContact(contacts) => contacts.iter_mut().for_each(|contact| spread(&mut contact.at)),
                 Action::DecideExemption(decided) => {

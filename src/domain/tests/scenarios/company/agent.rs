@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, is_enrolled};
+use strongroom_domain::access::credentials::source::Credential;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::command::{Action, ConfirmKey, Escrow, Reply};
 use strongroom_domain::keys::rotation;
-use strongroom_domain::latest::Credential;
 use strongroom_domain::machines::reported::{DevicePolicy, MachineReport, VolumeReport};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::testing::identity;

@@ -3,6 +3,7 @@
 use std::fmt::Arguments;
 
 use strongroom_domain::access::changes::AccessAction;
+use strongroom_domain::access::credentials::source::{Credential, Source};
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge};
 use strongroom_domain::access::names::{domain_by, resolve, sealed_for};
@@ -12,13 +13,12 @@ use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{
     Action, Command, Contact, Escrow, EscrowAnswer, Reply, SalvagedKey, UploadOutcome,
 };
+use strongroom_domain::compliance::agent::AgentReport;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::latest::{AddedAction, AgentReport, AnyAction, Credential, Source};
 use strongroom_domain::machines::reported::{MachineReport, Merged};
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineFilter, MachineQuery, ReportKind, lookup};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, ChangeReader};
-use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{escrow, identity, initialize, sealings};
 use strongroom_values::ids::{DeviceId, Identity, KeyId, LogPosition, MachineId, RequestId, Role, Timestamp};
@@ -92,20 +92,19 @@ impl Node {
         self.numbers
     }
 
-    pub fn send(&mut self, by: &Caller, action: impl Into<AnyAction>) -> Reply {
+    pub fn send(&mut self, by: &Caller, action: Action) -> Reply {
         self.send_as(RequestId(Uuid::from_u128(u128::from(self.index) << 64)), by, action)
     }
 
     /// Commits a command until it is finished, with the sealings that it asks for.
-    pub fn send_as(&mut self, request: RequestId, by: &Caller, action: impl Into<AnyAction>) -> Reply {
+    pub fn send_as(&mut self, request: RequestId, by: &Caller, action: Action) -> Reply {
         let source = Source::new(1, "192.0.2.7").with(by.1.clone());
-        let mut command = Command { request, at: self.now, by: by.0.clone(), source, action: action.into() };
+        let mut command = Command { request, at: self.now, by: by.0.clone(), source, action };
         for _ in 0..STEPS_MAX {
             (self.index, self.now.0) = (self.index + 1, self.now.0 + 1_000);
             command.at = self.now;
-            let (logged, position) =
-                (command.stored().into_command(), LogPosition { term: 1, index: self.index });
-            let reply = logged.apply(&mut self.state, position).unwrap().reply;
+            let position = LogPosition { term: 1, index: self.index };
+            let reply = command.apply(&mut self.state, position).unwrap().reply;
             if self.tells_story {
                 let (what, answer) = (summary(&command.action), format!("{reply:?}"));
                 self.tell(format_args!("      {} {what} -> {answer:.170}", by.0.name));
@@ -178,10 +177,8 @@ impl Node {
                 outcome(self.send(by, Action::NoteContact(vec![Contact { machine, at: report.at, digest }])));
         }
         if matches!(answer, None | Some(UploadOutcome::Taken { merged: Merged::Changed, .. })) {
-            let action: AnyAction = Grown::Added(AddedAction::ReportAgent {
-                report: Box::new(report),
-                own: AgentReport::default(),
-            });
+            let action: Action =
+                Action::ReportAgent { report: Box::new(report), own: AgentReport::default() };
             answer = outcome(self.send(by, action));
         }
         matches!(answer, Some(UploadOutcome::Taken { rotation_owed_since: Some(_), .. }))
@@ -234,22 +231,22 @@ impl Node {
 
         let changes = Vec::from_iter(ChangeReader::all(&lost).flat_map(Result::unwrap));
         for page in changes.chunks(CHANGES_PER_ENTRY_MAX) {
-            let action = AddedAction::SalvageChanges { changes: page.to_vec(), is_handed_over: false };
-            self.send(officer, Grown::Added(action));
+            let action = Action::SalvageChanges { changes: page.to_vec(), is_handed_over: false };
+            self.send(officer, action);
         }
     }
 }
 
-fn summary(action: &AnyAction) -> String {
+fn summary(action: &Action) -> String {
     let number = |id: KeyId| id.0.as_u128();
-    match action.released() {
-        Some(Action::Escrow(key) | Action::EscrowPending(key)) => {
+    match action {
+        Action::Escrow(key) | Action::EscrowPending(key) => {
             format!("{} key {} for {}", action.kind(), number(key.key_id), key.machine)
         }
-        Some(Action::ConfirmKey(confirm)) => format!("confirm key {}", number(confirm.key_id)),
-        Some(Action::Access(AccessAction::Label(_))) => "label".to_owned(),
-        Some(Action::Access(change)) => format!("{change:?}"),
-        Some(Action::Filing(Filing::Correct(correction), _)) => format!("{correction:?}"),
+        Action::ConfirmKey(confirm) => format!("confirm key {}", number(confirm.key_id)),
+        Action::Access(AccessAction::Label(_)) => "label".to_owned(),
+        Action::Access(change) => format!("{change:?}"),
+        Action::Filing(Filing::Correct(correction), _) => format!("{correction:?}"),
         _ => action.kind().to_owned(),
     }
 }

@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::access::disclosure::RevealRequest;
 use strongroom_domain::audit::journal::degraded::{PendingEntries, Situation, judge_approval, judge_reveal};
 use strongroom_domain::audit::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent};
 use strongroom_domain::audit::{AuditEvent, AuditRecord, follow};
 use strongroom_domain::command::{Action, Command, Reply, Reveal, SetPolicy};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity};
 use strongroom_trail::ChainHead;
@@ -144,7 +143,7 @@ impl Outage {
             .collect();
         let now = self.now();
         let node = &mut self.nodes[at];
-        let source = Source { node: at as u64 + 1, address: String::new() };
+        let source = RecordedSource { node: at as u64 + 1, address: String::new() };
         let pending = PendingEntries { own: &node.journal, from_peers: &told };
         let situation = Situation {
             request: call.request,
@@ -303,10 +302,10 @@ proptest! {
         prop_assert_eq!(follow(&records, ChainHead::default()), Ok(head));
         let mut on_record: BTreeMap<JournalPlace, usize> = BTreeMap::new();
         for record in &records {
-            if let Grown::Released(AuditEvent::RevealReconciled { place, .. })
-            | Grown::Released(AuditEvent::ApprovalAskReconciled { place, .. })
-            | Grown::Released(AuditEvent::ApprovalDecisionReconciled { place, .. })
-            | Grown::Released(AuditEvent::RevealRepeated { place, .. }) = &record.event
+            if let AuditEvent::RevealReconciled { place, .. }
+            | AuditEvent::ApprovalAskReconciled { place, .. }
+            | AuditEvent::ApprovalDecisionReconciled { place, .. }
+            | AuditEvent::RevealRepeated { place, .. } = &record.event
             {
                 *on_record.entry(*place).or_default() += 1;
             }

@@ -3,7 +3,7 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::apply::sealed_digest;
 use strongroom_domain::audit::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge,
@@ -229,7 +229,7 @@ fn reconcile() -> impl Strategy<Value = Action> {
                 request: RequestId(Uuid::from_u128(request)),
                 at: Timestamp(at),
                 by,
-                source: Source { node: 3, address: String::new() },
+                source: RecordedSource { node: 3, address: String::new() },
                 key_id: KeyId(Uuid::from_u128(key)),
                 machine: None,
                 user: None,
@@ -438,8 +438,8 @@ fn command() -> impl Strategy<Value = Command> {
                 request: RequestId(Uuid::from_u128(request)),
                 at: Timestamp(at),
                 by,
-                source: Source { node: 1, address: String::new() }.into(),
-                action: action.into(),
+                source: RecordedSource { node: 1, address: String::new() }.into(),
+                action,
             }
         },
     )
@@ -460,14 +460,6 @@ fn entitled_role(action: &Action, drawn: Role) -> Role {
         | Action::Review(_)
         | Action::StoreList(..)
         | Action::Salvage(_) => Role::Node,
-        Action::Access(_)
-        | Action::Backup(_)
-        | Action::ChangeRecipients(..)
-        | Action::Enrolment(_)
-        | Action::Invitation(_)
-        | Action::NoteSignIn(_)
-        | Action::Notify(_)
-        | Action::SignOut(_) => drawn,
         Action::Escrow(_)
         | Action::EscrowMany(_)
         | Action::EscrowPending(_)
@@ -482,6 +474,7 @@ fn entitled_role(action: &Action, drawn: Role) -> Role {
         Action::ReportCompliance(_) | Action::NoteContact(_) | Action::ImportMachines(_) => Role::Importer,
         Action::RequestExemption(_) => Role::Helpdesk,
         Action::Filing(..) => Role::Officer,
+        _ => drawn,
     }
 }
 
@@ -492,7 +485,7 @@ pub(crate) fn commands() -> impl Strategy<Value = Vec<Command>> {
         let (mut state, mut commands) = (Memory::new(), Vec::new());
         for (mut command, fits) in std::iter::once((first, false)).chain(drawn) {
             if fits {
-                command.action = as_proposed(&state, command.action.released().unwrap().clone()).into();
+                command.action = as_proposed(&state, command.action.clone());
             }
             let position = LogPosition { term: 1, index: 1 + commands.len() as u64 };
             apply(&mut state, position, &command).unwrap();

@@ -21,7 +21,6 @@ use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::{self, Operation};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Table;
-use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::apply;
 use strongroom_trail::ChainHead;
@@ -130,7 +129,7 @@ fn repeated(mut reply: Reply, keys: &[KeyRecord]) -> Reply {
 
 /// Every escrow in a command with its answer; none if the whole command was refused.
 fn escrows<'a>(command: &'a Command, reply: &Reply) -> Vec<(&'a Escrow, EscrowAnswer)> {
-    match (command.action.released().unwrap(), reply) {
+    match (&command.action, reply) {
         (Action::Escrow(escrow) | Action::EscrowPending(escrow), Reply::Escrowed(escrowed)) => {
             vec![(escrow, EscrowAnswer::Escrowed(escrowed.clone()))]
         }
@@ -178,7 +177,7 @@ proptest! {
             prop_assert_eq!(state.counts(), counted);
             prop_assert_eq!(&state.all::<KeyRecord>().unwrap(), &keys);
             // The leader checks the progress of its own steps before it goes on.
-            if !matches!(command.action, Grown::Released(Action::Reseal(_)) | Grown::Released(Action::DropDataKeys(_))) {
+            if !matches!(command.action, Action::Reseal(_) | Action::DropDataKeys(_)) {
                 prop_assert_eq!(repeated(second, &keys), repeated(first, &keys));
             }
         }
@@ -192,9 +191,9 @@ proptest! {
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             for old in before {
                 let new = lookup::key(&state, old.id).unwrap().unwrap();
-                prop_assert!(may_follow(&state, &old, new.state, command.action.released().unwrap()), "{} to {} by {:?}", old.state, new.state, command.action);
+                prop_assert!(may_follow(&state, &old, new.state, &command.action), "{} to {} by {:?}", old.state, new.state, command.action);
                 let KeyRecord { sealed, sealed_package, volume, .. } = new.clone();
-                let adopted = !matches!(command.action, Grown::Released(Action::Reseal(_)))
+                let adopted = !matches!(command.action, Action::Reseal(_))
                     ;
                 if adopted {
                     // A package came later, or the device's own name for the volume.
@@ -257,7 +256,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
                 new += outcomes.iter().filter(|outcome| **outcome == SalvageOutcome::Kept).count();
             }
             prop_assert_eq!(state.count(Table::Key), before.count(Table::Key) + new);
-            match (command.action.released().unwrap(), reply) {
+            match (&command.action, reply) {
                 (Action::Escrow(_) | Action::EscrowPending(_), Reply::OldDataKey { .. }) => {
                     prop_assert_eq!(state.count(Table::Request), before.count(Table::Request));
                 }
@@ -295,7 +294,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
             let before = lookup::heads(&state).unwrap();
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             let Reply::Revealed(shown) = reply else { continue };
-            let Grown::Released(Action::Reveal(reveal)) = &command.action else { panic!("{:?} revealed a key", command.action) };
+            let Action::Reveal(reveal) = &command.action else { panic!("{:?} revealed a key", command.action) };
             prop_assert!(policy::allows(command.by.role, Operation::Recover));
             let key = lookup::key(&state, reveal.key_id).unwrap().unwrap();
             let machine = lookup::machine(&state, &key.machine).unwrap().unwrap();
@@ -314,7 +313,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
             let followed = lookup::policy(&state).unwrap();
             if shown.position.index == index && followed.needs_approval(&machine.id) {
                 let record = AuditRecord::after(&state, shown.audit_sequence - 2, 1).unwrap().remove(0);
-                let Grown::Released(AuditEvent::ApprovalUsed { granted_by, .. }) = record.event else { panic!("unapproved") };
+                let AuditEvent::ApprovalUsed { granted_by, .. } = record.event else { panic!("unapproved") };
                 prop_assert_ne!(granted_by.person(), command.by.person());
             }
             let record = AuditRecord::after(&state, shown.audit_sequence - 1, 1).unwrap().remove(0);

@@ -9,7 +9,6 @@ use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::PENDING_PER_VOLUME_MAX;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup::{self, Query};
-use strongroom_domain::state::growth::Grown;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity, machine};
 use strongroom_values::ids::{KeyId, Role, Timestamp};
 use strongroom_values::key_state::KeyState;
@@ -261,7 +260,7 @@ proptest! {
             if let Reply::KeyConfirmed(confirmed) = &reply {
                 is_back_in_use |= sim.revealed.contains(&confirmed.key_id);
             }
-            if !is_back_in_use && !matches!(command.action, Grown::Released(Action::EscrowPending(_))) {
+            if !is_back_in_use && !matches!(command.action, Action::EscrowPending(_)) {
                 prop_assert_eq!(sim.machine().rotation_owed_since, None);
             }
         }

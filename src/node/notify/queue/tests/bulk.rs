@@ -1,15 +1,14 @@
 //! Summaries of bulk actions, from audit records to the messages that are sent.
 
 use strongroom_domain::access::approvals::request::Listed;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::access::disclosure::wave::Wave;
 use strongroom_domain::access::records::life::RetiredBy;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::compliance::ExemptionRuling;
-use strongroom_domain::latest::{AddedEvent, Event};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::state::StateExt as _;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::identity;
@@ -41,7 +40,7 @@ impl Trail {
         Self::of(Run::mail(&[DESK]))
     }
 
-    fn record(&mut self, by: &str, events: impl IntoIterator<Item = Event>) {
+    fn record(&mut self, by: &str, events: impl IntoIterator<Item = AuditEvent>) {
         let Run { queue, began, elapsed, .. } = &mut self.run;
         for event in events {
             let record = AuditRecord {
@@ -49,7 +48,7 @@ impl Trail {
                 previous: [0; 32],
                 at: Timestamp(self.recorded_at.unwrap_or(*elapsed).as_millis().try_into().unwrap()),
                 by: identity(Role::Officer, by),
-                source: Source { node: 1, address: "192.0.2.7".to_owned() },
+                source: RecordedSource { node: 1, address: "192.0.2.7".to_owned() },
                 position: LogPosition { term: 1, index: 1 },
                 event,
             };
@@ -73,25 +72,24 @@ fn pc(number: u32) -> MachineId {
     format!("PC-{number:04}").parse().unwrap()
 }
 
-fn exempt(number: u32, reason: &str) -> Event {
+fn exempt(number: u32, reason: &str) -> AuditEvent {
     let (exemption, reason) = (RequestId(Uuid::from_u128(number.into())), reason.to_owned());
-    Event::Released(AuditEvent::ExemptionRequested { exemption, machine: pc(number), reason, until: None })
+    AuditEvent::ExemptionRequested { exemption, machine: pc(number), reason, until: None }
 }
 
-fn retire(number: u32) -> Event {
+fn retire(number: u32) -> AuditEvent {
     let (cause, reason) = (RetiredBy::Officer, "sold".to_owned());
-    Event::Released(AuditEvent::MachineRetired { machine: pc(number), cause, reason })
+    AuditEvent::MachineRetired { machine: pc(number), cause, reason }
 }
 
 /// The two records of a reveal with this `approval`.
-fn reveal(number: u32, key: u32, approval: RequestId) -> [Event; 2] {
+fn reveal(number: u32, key: u32, approval: RequestId) -> [AuditEvent; 2] {
     let (key_id, by) = (KeyId(Uuid::from_u128(key.into())), identity(Role::Officer, "ann"));
     let (asked_by, granted_by, reason) = (by.clone(), by, "outage".to_owned());
     [
         AuditEvent::ApprovalUsed { approval, key_id, machine: pc(number), user: None, asked_by, granted_by },
         AuditEvent::Reveal { key_id, machine: Some(pc(number)), user: None, reason, denied: None },
     ]
-    .map(Event::Released)
 }
 
 fn fact<'a>(message: &'a Message, label: &str) -> Option<&'a str> {
@@ -153,8 +151,7 @@ fn a_summary_says_who_did_what_to_which_computers() {
 #[test]
 fn a_summary_of_assignments_names_the_users() {
     let mut trail = Trail::mail();
-    let assign =
-        |user: &str| Event::Released(AuditEvent::UserAdded { machine: pc(1), user: user.parse().unwrap() });
+    let assign = |user: &str| AuditEvent::UserAdded { machine: pc(1), user: user.parse().unwrap() };
     trail.record("ann", [r"CORP\alice", r"CORP\ann"].map(assign));
     trail.pass(2 * QUIET);
     assert_eq!(trail.openings(), ["ann (officer) assigned users to PC-0001"]);
@@ -165,7 +162,7 @@ fn a_summary_of_assignments_names_the_users() {
 fn other_people_reasons_and_decisions_get_their_own_summaries() {
     let decide = |number, decision| {
         let (exemption, asked_by) = (MANY_KEYS, identity(Role::Helpdesk, "dan"));
-        Event::Released(AuditEvent::ExemptionDecided { exemption, machine: pc(number), asked_by, decision })
+        AuditEvent::ExemptionDecided { exemption, machine: pc(number), asked_by, decision }
     };
     let mut trail = Trail::mail();
     for number in 1..=3 {
@@ -196,7 +193,7 @@ fn single_reveals_are_neither_held_nor_merged_with_a_reveal_of_many_keys() {
     // Each computer has two keys.
     trail.record("ann", (0..100).flat_map(|key| reveal(key / 2, key, MANY_KEYS)));
     trail.record("ann", (200..202).flat_map(|key| reveal(key, key, RequestId(Uuid::from_u128(key.into())))));
-    trail.record("ann", [Event::Added(AddedEvent::ControlSwitched { is_on: false })]);
+    trail.record("ann", [AuditEvent::ControlSwitched { is_on: false }]);
     trail.record("ann", (100..200).flat_map(|key| reveal(key / 2, key, MANY_KEYS)));
     trail.pass(SECOND);
     let single = "A recovery key was shown";
@@ -231,9 +228,9 @@ fn an_import_and_the_approvals_of_a_list_count_their_computers() {
     for batch in [0..200, 200..450] {
         let machines =
             batch.map(|number| Listed { machine: pc(number), users: Default::default() }).collect();
-        trail.record("ann", [Event::Added(AddedEvent::UsersImported { import: Some(MANY_KEYS), machines })]);
+        trail.record("ann", [AuditEvent::UsersImported { import: Some(MANY_KEYS), machines }]);
     }
-    let decided = (1..=40).rev().map(|machines| AddedEvent::RequestDecided {
+    let decided = (1..=40).rev().map(|machines| AuditEvent::RequestDecided {
         request: RequestId(Uuid::from_u128(machines.into())),
         kind: "end-loss".to_owned(),
         what: "declare lost machines found".to_owned(),
@@ -241,7 +238,7 @@ fn an_import_and_the_approvals_of_a_list_count_their_computers() {
         asked_by: identity(Role::Officer, "ann"),
         granted: true,
     });
-    trail.record("bob", decided.map(Event::Added));
+    trail.record("bob", decided);
     trail.pass(2 * QUIET);
     assert_eq!(
         trail.openings(),
@@ -257,7 +254,7 @@ fn a_request_is_held_while_its_list_grows_unless_it_is_for_keys() {
     for (kind, held) in [("purge", 3 * SECOND + QUIET), ("reveal-many", Duration::ZERO)] {
         let (mut trail, asked_by) = (Trail::mail(), identity(Role::Officer, "ann"));
         let (request, kind, what) = (MANY_KEYS, kind.to_owned(), String::new());
-        trail.record("ann", [Event::Added(AddedEvent::RequestMade { request, kind, what, asked_by })]);
+        trail.record("ann", [AuditEvent::RequestMade { request, kind, what, asked_by }]);
         assert_eq!(trail.run.queue.requests(), [request]);
         for second in 0..20 {
             let list = [(request, second.min(3).to_string())];
@@ -319,7 +316,7 @@ fn the_names_in_a_summary_count_towards_the_bound_of_the_queue() {
         assert!(batch > 100 || trail.run.queue.has_room());
         let listed = |number: u32| Listed { machine: pc(1_000 * batch + number), users: Default::default() };
         let machines = (0..1_000).map(listed).collect();
-        trail.record("ann", [Event::Added(AddedEvent::UsersImported { import: None, machines })]);
+        trail.record("ann", [AuditEvent::UsersImported { import: None, machines }]);
     }
     assert!(!trail.run.queue.has_room());
 }

@@ -1,9 +1,8 @@
 use proptest::prelude::*;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::Grown;
-use strongroom_store::format;
+use strongroom_store::format::record;
 use strongroom_values::ids::{KeyId, RequestId};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -104,8 +103,8 @@ fn command(through: &Node, at: Timestamp) -> Command {
         request: RequestId(Uuid::new_v4()),
         at,
         by: "spiffe://test/helpdesk-advanced/desk2".parse().unwrap(),
-        source: Source { node: through.options().id, address: "192.0.2.1:1".to_owned() }.into(),
-        action: Grown::Released(Action::Reveal(reveal)),
+        source: RecordedSource { node: through.options().id, address: "192.0.2.1:1".to_owned() }.into(),
+        action: Action::Reveal(reveal),
     }
 }
 
@@ -121,8 +120,7 @@ async fn the_leader_replaces_a_timestamp_from_the_future() {
     until("the node leads", || leader.node.leader_in_contact() == Some(1)).await;
     let forward = async |ahead_ms: u64| {
         let at = Timestamp(crate::raft::now().0 + ahead_ms);
-        let forwarded =
-            Forwarded::decode(format::encode(&command(&leader.node, at).stored()).into()).unwrap();
+        let forwarded = Forwarded::decode(record::encode(&command(&leader.node, at)).into()).unwrap();
         leader.node.commit_forwarded(forwarded).await.unwrap();
         last_stamp(&leader.node).0
     };

@@ -7,14 +7,13 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use strongroom_domain::command::Command;
-use strongroom_domain::latest::StoredCommand;
 use strongroom_protocol::metadata::{NOT_BEGUN_KEY, TraceId};
 use strongroom_protocol::proto::peer::{
     ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
 };
 use strongroom_protocol::proto::status_text;
 use strongroom_replication::replica::member_client;
-use strongroom_store::format;
+use strongroom_store::format::record;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::NodeId;
 use tokio::time::timeout;
@@ -44,7 +43,7 @@ impl Forwarded {
         if encoded.len() > COMMAND_MAX_BYTES {
             return Err(PeerError::TooLarge { bytes: encoded.len(), limit: COMMAND_MAX_BYTES }.into());
         }
-        Ok(Self { command: format::decode(&encoded).map(StoredCommand::into_command)?, encoded })
+        Ok(Self { command: record::decode(&encoded)?, encoded })
     }
 
     /// The node that took the command from its client, according to the command.
@@ -223,7 +222,7 @@ fn not_begun(code: Code, why: impl Into<String>) -> Status {
 /// # Errors
 /// [`Code::Unknown`]: the leader did something, but its answer cannot be read.
 fn decode_committed(body: &[u8]) -> ForwardingOutcome {
-    format::decode(body).map_err(|error| {
+    record::decode(body).map_err(|error| {
         Status::unknown(format!(
             "the answer of the cluster's leader cannot be read: {error}. Check that all nodes run compatible \
          releases"
@@ -250,7 +249,7 @@ fn decode_outcome(outcome: ForwardedOutcome) -> ForwardingOutcome {
 /// Encodes the outcome of a command for the node that forwarded it.
 pub fn told(outcome: ForwardingOutcome) -> ForwardedOutcome {
     let outcome = match outcome {
-        Ok(committed) => forwarded_outcome::Outcome::Committed(format::encode(&committed).into()),
+        Ok(committed) => forwarded_outcome::Outcome::Committed(record::encode(&committed).into()),
         Err(status) => forwarded_outcome::Outcome::Refusal(ForwardedRefusal {
             code: status.code().into(),
             message: status.message().to_owned(),

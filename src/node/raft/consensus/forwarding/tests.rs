@@ -1,5 +1,5 @@
 use futures_util::future::join_all;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::command::{Action, Command, Escrow, Reply, SetPolicy};
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use strongroom_values::ids::{KeyId, RequestId};
@@ -19,8 +19,8 @@ fn routine(through: NodeId, action: Action) -> Command {
         request: RequestId(Uuid::new_v4()),
         at: crate::raft::now(),
         by: "spiffe://test/importer/import".parse().unwrap(),
-        source: Source { node: through, address: "192.0.2.1:1".to_owned() }.into(),
-        action: action.into(),
+        source: RecordedSource { node: through, address: "192.0.2.1:1".to_owned() }.into(),
+        action,
     }
 }
 
@@ -46,7 +46,7 @@ fn forbidden(through: NodeId) -> Command {
 }
 
 fn body(command: &Command) -> Bytes {
-    format::encode(&command.stored()).into()
+    record::encode(&command).into()
 }
 
 /// Number of `ProposeMany` calls that `node` has answered.

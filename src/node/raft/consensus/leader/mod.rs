@@ -12,9 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::command::{Command, Reply};
-use strongroom_domain::latest::{Answer, Denial};
-use strongroom_store::format;
+use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::command::{Answer, Command, Reply};
+use strongroom_store::format::record;
 use strongroom_values::ids::{LogPosition, NodeId};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tonic::{Code, Status};
@@ -295,7 +295,7 @@ impl Consensus {
 
 /// A command as a node forwards it.
 pub(super) fn encode(command: &Command) -> Bytes {
-    format::encode(&command.stored()).into()
+    record::encode(&command).into()
 }
 
 /// The outcome of a write that has `waited` so long.

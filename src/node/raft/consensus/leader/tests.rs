@@ -1,6 +1,5 @@
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::command::{Action, Command, Reveal};
-use strongroom_domain::state::growth::Grown;
 use strongroom_values::ids::{Identity, KeyId, RequestId};
 use uuid::Uuid;
 
@@ -15,8 +14,8 @@ fn reveal(through: &Node, by: &str) -> Command {
         request: RequestId(Uuid::new_v4()),
         at: crate::raft::now(),
         by,
-        source: Source { node: through.options().id, address: "192.0.2.1:1".to_owned() }.into(),
-        action: Grown::Released(Action::Reveal(reveal)),
+        source: RecordedSource { node: through.options().id, address: "192.0.2.1:1".to_owned() }.into(),
+        action: Action::Reveal(reveal),
     }
 }
 

@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use strongroom_domain::command::Command;
-use strongroom_domain::latest::Answer;
+use strongroom_domain::command::{Answer, Command};
 use strongroom_domain::state::StateError;
 use strongroom_store::StoreError;
 use strongroom_values::ids::LogPosition;

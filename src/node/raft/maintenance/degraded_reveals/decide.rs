@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use strongroom_domain::access::disclosure::RevealRequest;
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::audit::journal::degraded::{self, DegradedOutcome, PendingEntries, Situation};
 use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
 use strongroom_domain::command::{Action, Command, Reveal};
-use strongroom_domain::latest::Denial;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::RequestId;
@@ -127,12 +127,12 @@ impl DegradedReveals {
             quorum_age_ms,
             position,
         };
-        Ok(match action.released() {
-            Some(Action::Reveal(Reveal { key_id, user, reason })) => {
+        Ok(match action {
+            Action::Reveal(Reveal { key_id, user, reason }) => {
                 let asked = RevealRequest { by, key_id: *key_id, user: user.as_ref(), reason, at: *at };
                 degraded::judge_reveal(&view, pending, &situation, &asked, denial)?
             }
-            Some(Action::DecideApproval(decide)) => {
+            Action::DecideApproval(decide) => {
                 let lists = lock(&self.lists);
                 degraded::judge_decision(&view, (pending, &lists), &situation, (by, *at), decide, denial)?
             }

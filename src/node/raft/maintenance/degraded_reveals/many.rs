@@ -3,9 +3,7 @@
 use strongroom_domain::access::approvals::many::ManyRequest;
 use strongroom_domain::audit::journal::degraded::Situation;
 use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
-use strongroom_domain::command::Command;
-use strongroom_domain::latest::AddedAction;
-use strongroom_domain::state::growth::Grown;
+use strongroom_domain::command::{Action, Command};
 use strongroom_store::view::View;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;
@@ -68,7 +66,7 @@ impl DegradedReveals {
             self.consensus.view().map(|view| (view, situation))
         };
         match action {
-            Grown::Added(AddedAction::AskMany(asked)) => {
+            Action::AskMany(asked) => {
                 let appended = self.journal.append::<DegradedOutcome, NodeError>(|pending| {
                     let (view, situation) = look()?;
                     Ok(lock(&self.lists).ask(&view, pending, &situation, (by, *at), asked)?)
@@ -84,7 +82,7 @@ impl DegradedReveals {
                     Err(outcome) => Err(outcome),
                 })
             }
-            Grown::Added(AddedAction::RevealMany(page)) => {
+            Action::RevealMany(page) => {
                 let appended = self.journal.append_page::<DegradedOutcome, NodeError>(|pending| {
                     let (view, situation) = look()?;
                     Ok(lock(&self.lists).show(&view, pending, &situation, (by, *at), page)?)

@@ -1,4 +1,4 @@
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom_values::ids::{JournalPlace, KeyId, LogPosition, Timestamp};
 use uuid::Uuid;
@@ -12,7 +12,7 @@ fn decided_by(node: NodeId, sequence: u64, reason: &str) -> JournalEntry {
         request: RequestId(Uuid::from_u64_pair(1, sequence)),
         at: Timestamp(1),
         by: "spiffe://test/helpdesk-advanced/desk1".parse().unwrap(),
-        source: Source { node, address: String::new() },
+        source: RecordedSource { node, address: String::new() },
         key_id: KeyId(Uuid::from_u128(0xa1)),
         machine: None,
         user: None,

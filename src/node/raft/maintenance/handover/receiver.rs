@@ -5,7 +5,7 @@ use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::proto::peer::{HandOverRequest, HandOverResponse};
 use strongroom_protocol::tls::PeerCertificate;
-use strongroom_store::format;
+use strongroom_store::format::record;
 use strongroom_values::ids::Invalid;
 use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
 
@@ -41,7 +41,7 @@ impl Consensus {
             );
             return Err(Invalid::new("request", expected).into());
         }
-        let mut keys = keys.iter().map(|key| format::decode(key)).collect::<Result<Vec<SalvagedKey>, _>>()?;
+        let mut keys = keys.iter().map(|key| record::decode(key)).collect::<Result<Vec<SalvagedKey>, _>>()?;
         // A stolen node must not name users.
         keys.iter_mut().for_each(|found| found.seen.clear());
         let mut changes =

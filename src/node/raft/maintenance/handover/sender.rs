@@ -10,7 +10,8 @@ use strongroom_domain::audit::journal::JournalEntry;
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::proto::peer::HandOverRequest;
-use strongroom_store::{StoreError, format};
+use strongroom_store::StoreError;
+use strongroom_store::format::record;
 use strongroom_util::error::chain;
 use strongroom_values::ids::{ClusterId, LogPosition};
 use tokio::sync::mpsc;
@@ -163,7 +164,7 @@ fn read_disk(
                 // A key has a need from each state on the disk, and all of them must be in its request.
                 let fits = needs.iter().filter(|need| is_of(need, &part)).count() <= CHANGES_PER_ENTRY_MAX;
                 for part in part.chunks(if fits { part.len() } else { 1 }) {
-                    let keys = part.iter().map(|key| format::encode(key).into()).collect();
+                    let keys = part.iter().map(|key| record::encode(key).into()).collect();
                     let changes = needs
                         .iter()
                         .filter(|need| is_of(need, part))

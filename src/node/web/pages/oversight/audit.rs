@@ -3,8 +3,8 @@
 use askama::Template;
 use serde_json::Value;
 use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::access::records::reason::Reason;
 use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::latest::Reason;
 use strongroom_protocol::wording;
 use strongroom_values::ids::{Identity, Role, Timestamp};
 

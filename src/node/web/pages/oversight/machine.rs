@@ -1,7 +1,8 @@
 //! The page of one computer.
 
 use askama::Template;
-use strongroom_domain::latest::{Cause, ModeDecision, Problem};
+use strongroom_domain::access::{Cause, Problem};
+use strongroom_domain::compliance::mode::ModeDecision;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
 use strongroom_util::shell;

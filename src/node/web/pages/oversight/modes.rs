@@ -6,8 +6,9 @@ use std::borrow::Borrow;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use strongroom_domain::compliance::CompliancePolicy;
+use strongroom_domain::compliance::mode::AgentMode;
 use strongroom_domain::compliance::policy::asks_for_pin;
-use strongroom_domain::latest::{AgentMode, CompliancePolicy};
 use strongroom_domain::policy::patterns::{is_of_people, is_of_units};
 use strongroom_values::ids::Invalid;
 use strongroom_values::words::Protector;

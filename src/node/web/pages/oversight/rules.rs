@@ -2,7 +2,7 @@
 
 use askama::Template;
 use serde_json::Value;
-use strongroom_domain::latest::AgentMode;
+use strongroom_domain::compliance::mode::AgentMode;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_values::ids::Invalid;

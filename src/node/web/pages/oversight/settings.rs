@@ -299,7 +299,8 @@ impl RuleSetting {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::latest::{CompliancePolicy, Policy};
+    use strongroom_domain::compliance::CompliancePolicy;
+    use strongroom_domain::policy::document::Policy;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The page of the computers whose current key goes to nobody.
 
 use askama::Template;
-use strongroom_domain::latest::Cause;
+use strongroom_domain::access::Cause;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::UnassignedMachine;
 

@@ -2,7 +2,7 @@
 
 use strongroom_domain::access::approvals::REVEALS_PER_DAY;
 use strongroom_domain::access::disclosure::DENIALS_PER_HOUR_MAX;
-use strongroom_domain::latest::Reason;
+use strongroom_domain::access::records::reason::Reason;
 
 use super::*;
 
@@ -41,14 +41,14 @@ fn a_refusal_becomes_a_request_with_its_caller_and_cause() {
     fleet.escrow(&named("PC-1"), 1, Some(ADA));
     fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
     fleet.is_refused(&desk(), Action::Reveal(for_user(ADA)), "removed");
-    let asked = fleet.waits(&desk(), Grown::Added(AddedAction::Escalate(for_user(ADA))));
+    let asked = fleet.waits(&desk(), Action::Escalate(for_user(ADA)));
     assert!(matches!(fleet.overruled()[..], [Some(Denial::NotTheirs(_, Reason::Ended(..)))]));
     assert_eq!(fleet.waits(&desk(), Action::Reveal(for_user(ADA))), asked);
     fleet.does(&bob(), grant(asked));
     fleet.is_refused(&desk(), Action::Reveal(for_user(BEN)), "not on record");
     // The answer may be lost on its way.
     for _ in 0..2 {
-        let shown = fleet.send_as(RequestId(Uuid::max()), &desk(), Action::Reveal(for_user(ADA)).into());
+        let shown = fleet.send_as(RequestId(Uuid::max()), &desk(), Action::Reveal(for_user(ADA)));
         assert!(matches!(shown.reply, Reply::Revealed(_)), "{shown:?}");
     }
     fleet.is_refused(&desk(), Action::Reveal(for_user(ADA)), "removed");
@@ -63,7 +63,7 @@ fn an_approval_for_a_user_does_not_outlast_her_removal() {
     fleet.does(&bob(), grant(asked));
     fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
     fleet.is_refused(&desk(), Action::Reveal(for_user(ADA)), "removed");
-    assert_ne!(fleet.waits(&desk(), Grown::Added(AddedAction::Escalate(for_user(ADA)))), asked);
+    assert_ne!(fleet.waits(&desk(), Action::Escalate(for_user(ADA))), asked);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn nobody_escalates_beyond_their_role_or_the_kinds_of_the_policy() {
     let mut fleet = Fleet::staffed();
     fleet.set_policy(r#"{"kinds": {"helpdesk": []}}"#);
     fleet.escrow(&named("PC-1"), 1, Some(ADA));
-    let escalate = || Grown::Added(AddedAction::Escalate(for_user(BEN)));
+    let escalate = || Action::Escalate(for_user(BEN));
     fleet.is_refused(&desk(), escalate(), "of kind");
     fleet.is_refused(&ann(), escalate(), "may not reveal");
     fleet.is_refused(&staff(Role::SelfService, "corp/ben"), escalate(), "no key with this ID");
@@ -81,8 +81,7 @@ fn nobody_escalates_beyond_their_role_or_the_kinds_of_the_policy() {
 fn an_officer_lifts_the_block_of_somebody_else() {
     let mut fleet = Fleet::staffed();
     fleet.escrow(&named("PC-1"), 1, Some(ADA));
-    let (desk, lift) =
-        (staff(Role::Helpdesk, "ann"), || Grown::Added(AddedAction::LiftBlock(r" CORP\Ann ".to_owned())));
+    let (desk, lift) = (staff(Role::Helpdesk, "ann"), || Action::LiftBlock(r" CORP\Ann ".to_owned()));
     fleet.is_refused(&bob(), lift(), "no account with that name is blocked");
     (0..DENIALS_PER_HOUR_MAX)
         .for_each(|_| fleet.is_refused(&desk, Action::Reveal(for_user(BEN)), "not on record"));

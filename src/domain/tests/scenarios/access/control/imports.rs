@@ -28,7 +28,7 @@ impl Fleet {
         let import = RequestId(Uuid::from_u128(u128::from(self.replica.index) << 80));
         let action =
             machines(numbers, |number| vec![user(&format!(r"CORP\{owner}-{number}"))], RowNotes::default());
-        (import, self.send_as(import, &importer(), action.into()))
+        (import, self.send_as(import, &importer(), action))
     }
 
     pub(super) fn import_person(&mut self, names: &[&str]) {
@@ -246,14 +246,14 @@ fn no_earlier_owner_link_or_old_import_makes_many_keys_need_an_approval() {
         fleet.set_policy(r#"{"approval": {"machines": ["CORP\\ceo"]}}"#);
         fleet.does(&ann(), require(true));
         fleet.wait(9);
-        fleet.send_as(first, &importer(), dated(&fleet, 3, r"CORP\kim").into());
+        fleet.send_as(first, &importer(), dated(&fleet, 3, r"CORP\kim"));
         fleet.wait(2);
         let link =
             Action::Access(AccessAction::ImportPeople(vec![vec![user(r"CORP\ceo"), user(r"CORP\kim")]]));
         let answer = match way {
             0 => fleet.answer(&importer(), dated(&fleet, 1, r"CORP\ceo")),
             1 => fleet.answer(&importer(), link.clone()),
-            _ => fleet.send_as(first, &importer(), dated(&fleet, 1, r"CORP\ceo").into()),
+            _ => fleet.send_as(first, &importer(), dated(&fleet, 1, r"CORP\ceo")),
         };
         assert!(request_in(&answer).is_some(), "way {way}");
         let guarded =
@@ -334,11 +334,7 @@ fn with_keys() -> (Fleet, Vec<RequestId>) {
     let (mut fleet, imports) =
         (migrated(), Vec::from_iter((1..=13).map(|id| RequestId(Uuid::from_u128(id)))));
     for (first, import) in (0..).step_by(10).zip(&imports) {
-        fleet.send_as(
-            *import,
-            &importer(),
-            fleet.key_rows(first..first + 10, RowNotes::default(), |_| {}).into(),
-        );
+        fleet.send_as(*import, &importer(), fleet.key_rows(first..first + 10, RowNotes::default(), |_| {}));
     }
     assert_eq!(fleet.served(), 130);
     (fleet, imports)
@@ -497,8 +493,8 @@ fn an_import_takes_many_machines_from_a_group_only_with_a_second_person() {
 fn the_users_in_an_import_are_audited_even_with_the_control_off() {
     let mut fleet = Fleet::new();
     let imports = ["old", "old", "new"].map(|owner| fleet.import_owners(0..2, owner).0);
-    let said = |(_, event): (String, AddedEvent)| match event {
-        AddedEvent::UsersImported { import, machines } => {
+    let said = |(_, event): (String, AuditEvent)| match event {
+        AuditEvent::UsersImported { import, machines } => {
             (import.unwrap(), machines.len(), machines[0].users.ended.len())
         }
         other => panic!("{other:?}"),

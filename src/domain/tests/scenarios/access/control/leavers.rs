@@ -8,9 +8,9 @@ use strongroom_domain::access::people::accounts::{
 use strongroom_domain::access::people::leavers::{
     Disabled, FormerHolder, blocks_caller, blocks_sign_in, blocks_staff,
 };
-use strongroom_domain::latest::Reason;
+use strongroom_domain::access::records::reason::Reason;
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 
 use super::*;
 
@@ -32,8 +32,8 @@ pub(super) fn row(names: &[&str], status: AccountStatus) -> ImportedAccount {
     }
 }
 
-pub(super) fn import_of(accounts: Vec<ImportedAccount>) -> AnyAction {
-    Grown::Added(AddedAction::ImportAccounts(accounts))
+pub(super) fn import_of(accounts: Vec<ImportedAccount>) -> Action {
+    Action::ImportAccounts(accounts)
 }
 
 pub(super) fn directory() -> Staff {
@@ -71,7 +71,7 @@ fn a_disabled_account_gets_no_key_until_it_is_enabled_again() {
     let asked = Reveal { key_id: key_id(1), user: Some(user(ADA)), reason: "x".to_owned() };
     let desk = staff(Role::Helpdesk, "hanna");
     fleet.is_refused(&desk, Action::Reveal(asked.clone()), "disabled or expired");
-    let escalated: AnyAction = Grown::Added(AddedAction::Escalate(asked));
+    let escalated: Action = Action::Escalate(asked);
     fleet.is_refused(&desk, escalated, "disabled or expired");
     fleet.is_refused(&staff(Role::SelfService, "corp/ada"), reveal(1), "disabled or expired");
     fleet.import_account(&[UPN, ADA, SID], true);

@@ -3,7 +3,7 @@
 use strongroom_domain::access::matching::sources::RowDetails;
 use strongroom_domain::access::records::listings::{DeviceFact, LISTINGS_MAX};
 use strongroom_domain::access::records::usage::Usage;
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 
 use super::imports::{importer, migrated};
 use super::sources::{joining, link};
@@ -182,7 +182,7 @@ fn beyond_the_daily_limit_a_device_takes_a_key_from_its_user_only_with_a_second_
         .plan(&fleet.replica.state, fleet.next_import(), &details(3, &[ADA]))
         .unwrap();
     let facts = [vec![DeviceFact::Key(key_id(1), Uuid::max())], plan.facts].concat();
-    let action = Grown::Added(AddedAction::JoinSources { links: Vec::new(), facts, sealings: Vec::new() });
+    let action = Action::JoinSources { links: Vec::new(), facts, sealings: Vec::new() };
     let request = fleet.waits(&importer(), action.clone());
     fleet.import("PC-1", &[(3, None, None)]);
     assert_eq!(fleet.gets(KIM), [1, 2], "and no key that comes meanwhile");

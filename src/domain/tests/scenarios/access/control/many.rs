@@ -4,6 +4,7 @@ use strongroom_domain::access::approvals::many::select::{self, Filter};
 use strongroom_domain::access::approvals::many::{
     AskMany, ManyRequest, Omission, PAGE_KEYS_MAX, Page, RevealMany,
 };
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::access::disclosure::wave::{self, Wave};
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::context::approver_of;
@@ -12,6 +13,8 @@ use strongroom_domain::audit::journal::degraded::{
     DegradedOutcome, PendingEntries, Situation, judge_decision,
 };
 use strongroom_domain::audit::journal::many::HeldLists;
+use strongroom_domain::compliance::agent::AgentReport;
+use strongroom_domain::compliance::agent_record::RecoveryCause;
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::ids::JournalPlace;
 
@@ -26,16 +29,16 @@ fn asking(machines: &[&str]) -> AskMany {
     AskMany { reason: "an update has locked them".to_owned(), selection: RequestId(Uuid::max()), machines }
 }
 
-pub(super) fn ask(machines: &[&str]) -> AnyAction {
-    Grown::Added(AddedAction::AskMany(asking(machines)))
+pub(super) fn ask(machines: &[&str]) -> Action {
+    Action::AskMany(asking(machines))
 }
 
 fn page(request: RequestId, keys: &[u128]) -> RevealMany {
     RevealMany { request, keys: keys.iter().copied().map(key_id).collect() }
 }
 
-pub(super) fn show(request: RequestId, keys: &[u128]) -> AnyAction {
-    Grown::Added(AddedAction::RevealMany(page(request, keys)))
+pub(super) fn show(request: RequestId, keys: &[u128]) -> Action {
+    Action::RevealMany(page(request, keys))
 }
 
 impl Fleet {
@@ -62,8 +65,8 @@ impl Fleet {
     fn approvers(&self) -> Vec<Option<String>> {
         let is_shown = |record: &&AuditRecord| {
             matches!(
-                record.event.released(),
-                Some(AuditEvent::Reveal { denied: None, .. } | AuditEvent::RevealReconciled { .. })
+                record.event,
+                AuditEvent::Reveal { denied: None, .. } | AuditEvent::RevealReconciled { .. }
             )
         };
         let all: Vec<AuditRecord> = self.replica.state.all().unwrap();
@@ -256,21 +259,19 @@ impl Survivor {
         fleet: &Fleet,
         call: u128,
         by: &Staff,
-        action: AnyAction,
+        action: Action,
     ) -> Result<(), DegradedOutcome> {
         let (rows, request) = (&fleet.replica.state, RequestId(Uuid::from_u128(0xcafe + call)));
-        let source = latest::Source::new(1, "192.0.2.7").with(by.1.clone());
+        let source = Source::new(1, "192.0.2.7").with(by.1.clone());
         let position = LogPosition { term: 1, index: fleet.replica.index };
         let situation = Situation { request, drawn: request, source: &source, quorum_age_ms: None, position };
         let (pending, who) = (PendingEntries { own: &self.journal, from_peers: &[] }, (&by.0, fleet.now));
         let events = match action {
-            Grown::Added(AddedAction::AskMany(asked)) => {
+            Action::AskMany(asked) => {
                 vec![self.lists.ask(rows, &pending, &situation, who, &asked).unwrap()?]
             }
-            Grown::Added(AddedAction::RevealMany(page)) => {
-                self.lists.show(rows, &pending, &situation, who, &page).unwrap()?
-            }
-            Grown::Released(Action::DecideApproval(decide)) => {
+            Action::RevealMany(page) => self.lists.show(rows, &pending, &situation, who, &page).unwrap()?,
+            Action::DecideApproval(decide) => {
                 vec![
                     judge_decision(rows, (&pending, &self.lists), &situation, who, &decide, &mut None)
                         .unwrap()?,
@@ -297,9 +298,9 @@ fn a_survivor_takes_a_request_and_its_grant_and_puts_each_key_on_record() {
     let list = || ask(&["PC-1", "PC-2"]);
     node.decide(&fleet, 1, &desk(), list()).unwrap();
     let request = node.lists.open(&fleet.replica.state, &node.journal, fleet.now).unwrap()[0].request.id;
-    node.decide(&fleet, 2, &ann(), grant(request).into()).unwrap();
+    node.decide(&fleet, 2, &ann(), grant(request)).unwrap();
     assert!(node.decide(&fleet, 3, &desk(), show(request, &[1])).is_err(), "she is no second person");
-    node.decide(&fleet, 4, &bob(), grant(request).into()).unwrap();
+    node.decide(&fleet, 4, &bob(), grant(request)).unwrap();
     node.decide(&fleet, 5, &desk(), show(request, &[1])).unwrap();
     assert!(node.decide(&fleet, 6, &desk(), show(request, &[3])).is_err());
 
@@ -317,10 +318,7 @@ fn a_survivor_takes_a_request_and_its_grant_and_puts_each_key_on_record() {
     }
     assert_eq!((fleet.approvers(), fleet.rotations()), (vec![Some(bob().0.to_string()); 3], 2));
     let all: Vec<AuditRecord> = fleet.replica.state.all().unwrap();
-    assert!(
-        !all.iter()
-            .any(|record| matches!(record.event.released(), Some(AuditEvent::ApprovalUsedAgain { .. })))
-    );
+    assert!(!all.iter().any(|record| matches!(record.event, AuditEvent::ApprovalUsedAgain { .. })));
     assert_eq!(Wave::of(&fleet.replica.state).unwrap().keys_shown(fleet.now), 3);
     fleet.does(&desk(), reveal(3));
 }
@@ -341,11 +339,11 @@ fn a_survivor_uses_an_earlier_grant_unless_the_policy_forbids_it() {
 #[test]
 fn a_key_among_many_is_no_unusual_recovery() {
     let mut fleet = Fleet::with_pcs(1, "{}");
-    fleet.tell(latest::AgentReport::default());
+    fleet.tell(AgentReport::default());
     fleet.tell(crate::access::agents::changed(fleet.now));
     let request = fleet.granted(&["PC-1"]);
     fleet.does(&desk(), show(request, &[1]));
     assert_eq!((fleet.approvers().len(), fleet.alarms()), (1, vec![]));
     fleet.recover(1);
-    assert_eq!(fleet.alarms(), [latest::RecoveryCause::AfterChange], "a single reveal is one");
+    assert_eq!(fleet.alarms(), [RecoveryCause::AfterChange], "a single reveal is one");
 }

@@ -18,15 +18,14 @@ use strongroom_domain::access::approvals::{self};
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee, ProfileRecord};
 use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::access::credentials::setup::{SETUP_INVITATION_HOURS, profiles_of_setup};
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::access::credentials::source::{Credential, Source};
+use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
 use strongroom_domain::command::filing::{Correction, Filing};
-use strongroom_domain::command::{Command, EscrowAnswer};
-use strongroom_domain::latest;
-use strongroom_domain::latest::{AddedAction, AddedEvent, Answer, AnyAction, Credential, Denial};
+use strongroom_domain::command::{Action, Answer, Command, EscrowAnswer};
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::sealings;
 use strongroom_values::ids::LogPosition;
@@ -56,21 +55,21 @@ fn root() -> Staff {
     staff(Role::Node, "1")
 }
 
-fn correct(correction: Correction) -> AnyAction {
-    Action::Filing(Filing::Correct(correction), Vec::new()).into()
+fn correct(correction: Correction) -> Action {
+    Action::Filing(Filing::Correct(correction), Vec::new())
 }
 
-fn require(is_on: bool) -> AnyAction {
-    Grown::Added(AddedAction::RequireApproval(is_on))
+fn require(is_on: bool) -> Action {
+    Action::RequireApproval(is_on)
 }
 
-fn purge(machine: &str) -> AnyAction {
+fn purge(machine: &str) -> Action {
     correct(Correction::Purge { machine: id(machine) })
 }
 
-fn redeem(token: u8, pair: u8, peer_address: &str) -> AnyAction {
+fn redeem(token: u8, pair: u8, peer_address: &str) -> Action {
     let (id, peer_address) = (RequestId(Uuid::from_u128(token.into())), peer_address.to_owned());
-    Action::Invitation(InvitationAction::Redeem { id, public_key: [pair; 32], peer_address }).into()
+    Action::Invitation(InvitationAction::Redeem { id, public_key: [pair; 32], peer_address })
 }
 
 fn holder() -> Staff {
@@ -110,9 +109,9 @@ impl Fleet {
         fleet
     }
 
-    fn send_as(&mut self, request: RequestId, Staff(by, credential): &Staff, action: AnyAction) -> Answer {
-        let source = latest::Source::new(1, "192.0.2.7").with(credential.clone());
-        let takes_sealings = matches!(action, Grown::Released(Action::Filing(..)));
+    fn send_as(&mut self, request: RequestId, Staff(by, credential): &Staff, action: Action) -> Answer {
+        let source = Source::new(1, "192.0.2.7").with(credential.clone());
+        let takes_sealings = matches!(action, Action::Filing(..));
         let mut command = Command { request, at: self.now, by: by.clone(), source, action };
         loop {
             (self.replica.index, self.now.0) = (self.replica.index + 1, self.now.0 + 1_000);
@@ -132,25 +131,25 @@ impl Fleet {
         }
     }
 
-    fn answer(&mut self, by: &Staff, action: impl Into<AnyAction>) -> Answer {
-        self.send_as(RequestId(Uuid::from_u128(u128::from(self.replica.index) << 72)), by, action.into())
+    fn answer(&mut self, by: &Staff, action: Action) -> Answer {
+        self.send_as(RequestId(Uuid::from_u128(u128::from(self.replica.index) << 72)), by, action)
     }
 
     #[track_caller]
-    fn does(&mut self, by: &Staff, action: impl Into<AnyAction>) -> Reply {
+    fn does(&mut self, by: &Staff, action: Action) -> Reply {
         let answer = self.answer(by, action);
         assert!(!matches!(answer.reply, Reply::Refused(_)) && request_in(&answer).is_none(), "{answer:?}");
         answer.reply
     }
 
     #[track_caller]
-    fn waits(&mut self, by: &Staff, action: impl Into<AnyAction>) -> RequestId {
+    fn waits(&mut self, by: &Staff, action: Action) -> RequestId {
         let answer = self.answer(by, action);
         request_in(&answer).unwrap_or_else(|| panic!("{answer:?}"))
     }
 
     #[track_caller]
-    fn is_refused(&mut self, by: &Staff, action: impl Into<AnyAction>, why: &str) {
+    fn is_refused(&mut self, by: &Staff, action: Action, why: &str) {
         let answer = self.answer(by, action);
         assert!(
             matches!(&answer.reply, Reply::Refused(refusal) if refusal.to_string().contains(why)),
@@ -164,9 +163,9 @@ impl Fleet {
         self.does(by, Action::Invitation(InvitationAction::Invite { id, invitee, hours: 720 }));
     }
 
-    fn policy(&self, policy: &str) -> AnyAction {
+    fn policy(&self, policy: &str) -> Action {
         let replaces = lookup::policy_version(&self.replica.state).unwrap();
-        Action::SetPolicy(SetPolicy { policy: policy.to_owned(), replaces }).into()
+        Action::SetPolicy(SetPolicy { policy: policy.to_owned(), replaces })
     }
 
     /// The next keyring, with a new data key if `rotates`.
@@ -176,9 +175,8 @@ impl Fleet {
         KeyringRecord { generation: stored.generation + 1, current_key_version, ..stored }
     }
 
-    fn add_recipient(&self, recipient: &str) -> AnyAction {
+    fn add_recipient(&self, recipient: &str) -> Action {
         Action::ChangeRecipients(RecipientChange::Add(recipient.to_owned()), Some(self.next_keyring(false)))
-            .into()
     }
 
     fn recipients(&self) -> Vec<String> {
@@ -203,12 +201,27 @@ impl Fleet {
         self.wait(400);
     }
 
-    fn added_events(&self) -> Vec<(String, AddedEvent)> {
-        let added = |record: AuditRecord| match record.event {
-            Grown::Added(event) => Some((record.by.name, event)),
-            Grown::Released(_) => None,
+    fn added_events(&self) -> Vec<(String, AuditEvent)> {
+        use AuditEvent::*;
+        let records = self.replica.state.all::<AuditRecord>().unwrap().into_iter();
+        let is_meant = |event: &AuditEvent| {
+            matches!(
+                event,
+                ChangeSalvaged { .. }
+                    | UnusualRecovery { .. }
+                    | DriveChanged { .. }
+                    | ControlSwitched { .. }
+                    | RequestMade { .. }
+                    | RequestDecided { .. }
+                    | UsersImported { .. }
+                    | BlockLifted { .. }
+                    | AccountSwitched { .. }
+            )
         };
-        self.replica.state.all().unwrap().into_iter().filter_map(added).collect()
+        records
+            .filter(|record| is_meant(&record.event))
+            .map(|record| (record.by.name, record.event))
+            .collect()
     }
 }
 
@@ -339,7 +352,7 @@ fn root_is_the_second_person_of_a_lone_administrator_and_is_on_record() {
     fleet.does(&ann(), fleet.policy("{}"));
     let decided = fleet.added_events().pop().unwrap();
     assert!(
-        matches!(&decided, (by, AddedEvent::RequestDecided { granted: true, .. }) if by == "1"),
+        matches!(&decided, (by, AuditEvent::RequestDecided { granted: true, .. }) if by == "1"),
         "{decided:?}"
     );
     fleet.invite(&root(), 1, person("cem", &[Role::Officer]));
@@ -380,7 +393,7 @@ fn the_profile_of_setup_is_no_way_around_the_control() {
         change,
         first_seen: None,
     }];
-    fleet.does(&ann(), Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: false }));
+    fleet.does(&ann(), Action::SalvageChanges { changes, is_handed_over: false });
     fleet.is_refused(&admin, grant(anns), "cannot act as an approver");
     let admins = fleet.waits(&admin, require(false));
     fleet.does(&root(), grant(admins));
@@ -431,7 +444,7 @@ fn the_control_comes_back_by_salvage_unless_it_was_switched_since() {
     let lost = std::mem::replace(&mut fleet.replica.state, backup);
     let changes =
         Vec::from_iter(strongroom_domain::salvage::ChangeReader::all(&lost).flat_map(Result::unwrap));
-    let salvage = Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: false });
+    let salvage = Action::SalvageChanges { changes, is_handed_over: false };
     fleet.does(&bob(), salvage.clone());
     assert!(approvals::is_on(&fleet.replica.state).unwrap());
     fleet.does(&root(), require(false));

@@ -102,7 +102,7 @@ fn a_lost_ending_with_a_false_time_keeps_the_need() {
     let assignment = Box::new(Assignment { end, ..fleet.access("LT-1").assignments.remove(0) });
     let change = Change::AssignmentEnded { machine: id("LT-1"), assignment };
     let changes = vec![LostChange { origin: None, at: fleet.now, by: None, change, first_seen: None }];
-    fleet.does(&ann(), Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: false }));
+    fleet.does(&ann(), Action::SalvageChanges { changes, is_handed_over: false });
     assert!(fleet.gets(CEO).is_empty() && fleet.needs_approval(1));
 }
 

@@ -1,5 +1,6 @@
 //! Keys and machines that come in different files, and the counts of what an import changes.
 
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::access::matching::sources::plan::LinkPlan;
 use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
 use strongroom_domain::access::records::labels::MachineLabel;
@@ -24,8 +25,8 @@ pub(super) fn link(source: &str, machine: &str) -> SourceLink {
     }
 }
 
-pub(super) fn joining(links: Vec<SourceLink>) -> AnyAction {
-    Grown::Added(AddedAction::JoinSources { links, facts: Vec::new(), sealings: Vec::new() })
+pub(super) fn joining(links: Vec<SourceLink>) -> Action {
+    Action::JoinSources { links, facts: Vec::new(), sealings: Vec::new() }
 }
 
 impl Fleet {
@@ -42,9 +43,8 @@ impl Fleet {
     fn join_row(&mut self, import: RequestId, own: SourceLink, row: &RowDetails) -> MachineId {
         let LinkPlan { machine, news, facts, .. } = own.plan(&self.replica.state, import, row).unwrap();
         if news.is_some() || !facts.is_empty() {
-            let action =
-                AddedAction::JoinSources { links: Vec::from_iter(news), facts, sealings: Vec::new() };
-            assert_eq!(self.send_as(import, &importer(), Grown::Added(action)).reply, Reply::AccessChanged);
+            let action = Action::JoinSources { links: Vec::from_iter(news), facts, sealings: Vec::new() };
+            assert_eq!(self.send_as(import, &importer(), action).reply, Reply::AccessChanged);
         }
         machine.unwrap_or(own.label.machine)
     }
@@ -80,7 +80,7 @@ impl Fleet {
         self.send_as(
             import,
             &importer(),
-            Action::Filing(Filing::ImportKeys(vec![(row, RowNotes::default())]), Vec::new()).into(),
+            Action::Filing(Filing::ImportKeys(vec![(row, RowNotes::default())]), Vec::new()),
         );
         self.join_row(import, own, &details);
         import
@@ -89,13 +89,13 @@ impl Fleet {
     /// A directory's file with one key, whose row has this `label` and this `owner`.
     pub(crate) fn import_labelled(&mut self, label: &MachineLabel, number: u128, owner: &str) {
         let import = self.next_import();
-        self.send_as(import, &importer(), Action::Access(AccessAction::Label(vec![label.clone()])).into());
+        self.send_as(import, &importer(), Action::Access(AccessAction::Label(vec![label.clone()])));
         let escrow =
             self.key(label.place(&self.replica.state).unwrap().id().as_str(), "", number, Some(owner));
         let row = ImportedKey { request: self.next_import(), escrow, domain: String::new(), made_at: None };
         let rename = if row.escrow.machine == label.machine { Renaming::Now } else { Renaming::Never };
         let rows = vec![(row, RowNotes { rename, ..RowNotes::default() })];
-        self.send_as(import, &importer(), Action::Filing(Filing::ImportKeys(rows), Vec::new()).into());
+        self.send_as(import, &importer(), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
     }
 
     /// A file of keys that knows their machine only by `source`.
@@ -124,7 +124,7 @@ impl Fleet {
             own.label.machine = machine.clone();
         }
         let row = ImportedMachine { machine, description: Description::default(), users };
-        self.send_as(import, &importer(), Action::ImportMachines(vec![row]).into());
+        self.send_as(import, &importer(), Action::ImportMachines(vec![row]));
         self.join_row(import, own, details);
         import
     }
@@ -487,8 +487,8 @@ fn an_import_counts_the_changes_that_were_foreseen() {
         vec![row(1, "old", None), row(2, "new", None), row(3, "old", Some(true)), row(200, "new", None)];
     let (import, Staff(by, credential)) = (RequestId(Uuid::from_u128(5)), importer());
     let action = Action::Filing(Filing::ImportMachines(rows.clone()), Vec::new());
-    let source = strongroom_domain::latest::Source::new(1, String::new()).with(credential);
-    let command = Command { request: import, at: fleet.now, by, source, action: action.clone().into() };
+    let source = Source::new(1, String::new()).with(credential);
+    let command = Command { request: import, at: fleet.now, by, source, action: action.clone() };
     let foreseen = rows.into_iter().map(|(machine, notes)| {
         let label = MachineLabel::read(machine.machine.clone(), "", "", "");
         ForeseenRow { machine, label, notes, made_at: None }
@@ -496,7 +496,7 @@ fn an_import_counts_the_changes_that_were_foreseen() {
     let (mut copy, next) =
         (fleet.replica.state.clone(), LogPosition { term: 1, index: fleet.replica.index + 1 });
     command.foresee(&mut copy, next, foreseen.collect()).unwrap();
-    fleet.send_as(import, &importer(), action.into());
+    fleet.send_as(import, &importer(), action);
     let expected = ImportChanges {
         machines_added: 1,
         namesakes_added: 0,

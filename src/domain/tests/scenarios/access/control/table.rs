@@ -72,26 +72,25 @@ fn prepared() -> (Fleet, RequestId) {
 /// Ann's command of this kind.
 fn attempt(fleet: &mut Fleet, kind: &str, import: RequestId) -> Answer {
     let lead = staff(Role::HelpdeskAdvanced, "ann");
-    let (by, action): (Staff, AnyAction) = match kind {
+    let (by, action): (Staff, Action) = match kind {
         "EndControl" => (ann(), require(false)),
         "SetPolicy" => (ann(), fleet.policy("{}")),
         "Admit" => (holder(), redeem(1, 1, "")),
         "admit a node" => (holder(), redeem(2, 2, "node2:7421")),
         "AddMember" => {
             let admit = AdmitNode { node: node(9, 9), keyring: fleet.next_keyring(false) };
-            (staff(Role::Operator, "ann"), Action::AdmitNode(admit).into())
+            (staff(Role::Operator, "ann"), Action::AdmitNode(admit))
         }
         "AddRecipient" => (ann(), fleet.add_recipient("age1third")),
         "RemoveRecipients" => {
             let change = RecipientChange::Remove(vec!["age1offline".to_owned()]);
-            (ann(), Action::ChangeRecipients(change, Some(fleet.next_keyring(true))).into())
+            (ann(), Action::ChangeRecipients(change, Some(fleet.next_keyring(true))))
         }
         "Purge" => (ann(), purge("PC-1")),
         "EndLoss" => (ann(), correct(Correction::Reactivate { machine: id("LOST-1") })),
-        "ForgetLinks" => (
-            ann(),
-            Action::Access(AccessAction::ReleasePerson { name: user(ADA), keeps_machines: true }).into(),
-        ),
+        "ForgetLinks" => {
+            (ann(), Action::Access(AccessAction::ReleasePerson { name: user(ADA), keeps_machines: true }))
+        }
         "ImportUsers" => {
             // This uses up what one person may change in a day.
             fleet.import_owners(1..101, &format!("day{}", fleet.now.0 / DAY_MS));
@@ -104,14 +103,14 @@ fn attempt(fleet: &mut Fleet, kind: &str, import: RequestId) -> Answer {
             let request = fleet.waits(&lead, many::ask(&["LT-1"]));
             (lead, many::show(request, &[4]))
         }
-        "a guarded key" => (lead, reveal(2).into()),
+        "a guarded key" => (lead, reveal(2)),
         "beyond the limit" => {
             fleet.answer(&lead, reveal(1));
-            (lead, reveal(4).into())
+            (lead, reveal(4))
         }
         "escalated" => {
             let asked = Reveal { key_id: key_id(4), user: Some(user(THIEF)), reason: "x".to_owned() };
-            (staff(Role::Helpdesk, "ann"), Grown::Added(AddedAction::Escalate(asked)))
+            (staff(Role::Helpdesk, "ann"), Action::Escalate(asked))
         }
         other => panic!("{other} is no kind"),
     };
@@ -119,10 +118,10 @@ fn attempt(fleet: &mut Fleet, kind: &str, import: RequestId) -> Answer {
 }
 
 /// A list of one part that newly revokes somebody.
-fn revoking_list(number: u8) -> AnyAction {
+fn revoking_list(number: u8) -> Action {
     let (version, digest) = (ListVersion { number: Some([number; 32]), made_at: Timestamp(1) }, [number; 32]);
     let list = ListHeading { scope: [1; 32], version, name: "CA".to_owned(), entries: 1, bytes: 1, digest };
-    Grown::Added(AddedAction::StoreRevokingList(list, ListPart { list: digest, place: 0, content: vec![1] }))
+    Action::StoreRevokingList(list, ListPart { list: digest, place: 0, content: vec![1] })
 }
 
 fn end(fleet: &mut Fleet, ending: Ending, request: RequestId) {

@@ -1,6 +1,7 @@
 //! Machines are renamed, merged, retired and lost.
 
 use strongroom_domain::command::filing::REFILED_PER_ENTRY_MAX;
+use strongroom_domain::compliance::agent_record::AgentRecord;
 use strongroom_domain::testing::{apply, sealings};
 use strongroom_values::ids::LogPosition;
 
@@ -133,10 +134,7 @@ fn a_lost_machine_closes_self_service_needs_a_second_person_and_keeps_its_eviden
     fleet.correct(Correction::Reactivate { machine: id("PC-1") });
     assert!(!fleet.needs_approval(1));
     fleet.correct(lose());
-    assert!(matches!(
-        fleet.events().pop(),
-        Some(Event::Released(AuditEvent::MachineLost { was_encrypted: Some(false), .. }))
-    ));
+    assert!(matches!(fleet.events().pop(), Some(AuditEvent::MachineLost { was_encrypted: Some(false), .. })));
 }
 
 #[test]
@@ -144,11 +142,7 @@ fn a_rotation_is_asked_for_without_a_reveal() {
     let (mut fleet, laptop) = adas_laptop();
     fleet.correct(Correction::Rotate { machine: id("PC-1") });
     assert!(
-        fleet.owes("PC-1")
-            && !fleet
-                .events()
-                .iter()
-                .any(|event| matches!(event.released(), Some(AuditEvent::Reveal { .. })))
+        fleet.owes("PC-1") && !fleet.events().iter().any(|event| matches!(event, AuditEvent::Reveal { .. }))
     );
     fleet.rotate(&laptop, 2);
     assert!(!fleet.owes("PC-1"));
@@ -176,7 +170,7 @@ fn the_record_of_an_agent_follows_its_machine_and_is_purged_with_it() {
     let merge = Correction::Merge { machine: id("PC-1"), into: id("PC-2") };
     for (correction, from, to) in [(merge, "PC-1", "PC-2"), (rename("PC-2", "PC-3"), "PC-2", "PC-3")] {
         fleet.correct(correction);
-        let moved = strongroom_domain::latest::AgentRecord { machine: id(to), ..record.clone() };
+        let moved = AgentRecord { machine: id(to), ..record.clone() };
         assert_eq!((fleet.agent(from), fleet.agent(to)), (None, Some(moved)));
     }
     fleet.retire_and_purge("PC-3");

@@ -15,7 +15,6 @@ use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
-use strongroom_domain::latest::Event;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
 use strongroom_values::deposit::{Renaming, RowNotes};
@@ -199,7 +198,7 @@ impl Fleet {
         self.run(&caller(Role::HelpdeskAdvanced, "lead"), reveal(key));
     }
 
-    fn events(&self) -> Vec<Event> {
+    fn events(&self) -> Vec<AuditEvent> {
         AuditRecord::after(&self.replica.state, 0, 999)
             .unwrap()
             .into_iter()

@@ -4,7 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use strongroom_domain::salvage::{HANDED_OVER_MAX, HandedOver};
-use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_values::ids::LogPosition;
 

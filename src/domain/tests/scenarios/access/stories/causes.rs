@@ -2,8 +2,8 @@
 //! problem gives the person the key.
 
 use strongroom_domain::access::records::assignments::EndCause;
+use strongroom_domain::access::{Cause, Problem};
 use strongroom_domain::command::filing::Correction;
-use strongroom_domain::latest::{Cause, Problem};
 
 use super::*;
 

@@ -9,8 +9,9 @@ mod main_user;
 mod officers;
 mod strangers;
 
+use strongroom_domain::access::Cause;
 use strongroom_domain::access::disclosure::cause_for;
-use strongroom_domain::latest::{self, Reason};
+use strongroom_domain::access::records::reason::Reason;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
 use strongroom_values::words::{Cipher, Conversion, Protection, Status, VolumeKind};
@@ -102,7 +103,7 @@ impl Fleet {
         self.cause(name, key).reason()
     }
 
-    fn cause(&self, name: &str, key: u128) -> latest::Cause {
+    fn cause(&self, name: &str, key: u128) -> Cause {
         let state = &self.replica.state;
         let key = lookup::key(state, key_id(key)).unwrap().unwrap();
         cause_for(state, &lookup::policy(state).unwrap(), &key, &user(name), self.now).unwrap()

@@ -3,11 +3,12 @@ mod rolling_upgrade;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use strongroom_domain::access::credentials::source::Credential;
 use strongroom_domain::command::{Action, Escrow, Reply};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Row as _, StateExt as _};
-use strongroom_domain::{latest, testing};
+use strongroom_domain::testing;
 use strongroom_rows::TablesMut as _;
 use strongroom_store::decision::DECISION_MAX_BYTES;
 use strongroom_store::transaction::Transaction;
@@ -26,7 +27,7 @@ tokio::task_local! {
 fn escrow(node: &Node, escrow: Escrow) -> Undecided {
     let mut command = node.own_command(Action::Escrow(escrow));
     command.by = "spiffe://test/importer/import".parse().unwrap();
-    command.source.credential = latest::Credential::IssuedByHand;
+    command.source.credential = Credential::IssuedByHand;
     Undecided { bytes: encode(&command).len(), command: Arc::new(command) }
 }
 

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use strongroom_client::{Client, Deposit};
-use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::command::{Answer, Command, Reply};
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::latest::Answer;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{RowsExt as _, State, StateError, StateExt as _};
 use strongroom_store::directory::DataDir;

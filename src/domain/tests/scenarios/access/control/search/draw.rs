@@ -33,7 +33,7 @@ impl Search {
         new
     }
 
-    pub(super) fn draw(&mut self) -> (Staff, AnyAction) {
+    pub(super) fn draw(&mut self) -> (Staff, Action) {
         let eve = |role| staff(role, "eve");
         let known = Vec::from_iter(
             self.fleet.replica.state.all::<MachineRecord>().unwrap().into_iter().map(|own| own.id),
@@ -94,11 +94,11 @@ impl Search {
         let mut assignments = self.fleet.access(machine.as_str()).assignments;
         assignments.push(Assignment::new(name.clone(), AssignedBy::Device(None), at, at));
         let assignment = Box::new(Assignment { end: Some((at, cause)), ..self.one_of(&assignments) });
-        let access = |action| AnyAction::from(Action::Access(action));
+        let access = |action| Action::Access(action);
         let change = |change| access(AccessAction::Change(machine.clone(), change));
-        let invitation = |action| AnyAction::from(Action::Invitation(action));
-        let enrolment = |action| AnyAction::from(Action::Enrolment(action));
-        let filing = |filing| AnyAction::from(Action::Filing(filing, Vec::new()));
+        let invitation = |action| Action::Invitation(action);
+        let enrolment = |action| Action::Enrolment(action);
+        let filing = |filing| Action::Filing(filing, Vec::new());
         let subject = Subject::new("https://login.corp.example", "eve").unwrap();
         let account = Staff(
             identity(Role::SelfService, "corp/eve"),
@@ -108,12 +108,12 @@ impl Search {
         let people = if is_set {
             let ends = self.numbers.is_multiple_of(2) && !names.contains(&user(EVE));
             let status = if ends { AccountStatus::DISABLED } else { AccountStatus::ENABLED };
-            Grown::Added(AddedAction::ImportAccounts(vec![ImportedAccount {
+            Action::ImportAccounts(vec![ImportedAccount {
                 names,
                 status,
                 is_of_directory: true,
                 is_renamed: false,
-            }]))
+            }])
         } else {
             access(AccessAction::ImportPeople(vec![names]))
         };
@@ -145,7 +145,7 @@ impl Search {
         ]);
         let changes =
             vec![LostChange { origin: None, at: self.fleet.now, by: None, change: lost, first_seen: None }];
-        let salvage: AnyAction = Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: false });
+        let salvage: Action = Action::SalvageChanges { changes, is_handed_over: false };
         let record = KeyRecord {
             id: escrow.key_id,
             machine: escrow.machine.clone(),
@@ -162,42 +162,38 @@ impl Search {
             exemption: waiting,
             decision: ExemptionRuling::Reject,
         };
-        let all: Vec<(&Staff, AnyAction)> = vec![
-            (&desk, Action::Reveal(asked.clone()).into()),
-            (&desk, Action::Reveal(asked.clone()).into()),
-            (&desk, Action::Reveal(asked.clone()).into()),
-            (&desk, Grown::Added(AddedAction::Escalate(asked))),
+        let all: Vec<(&Staff, Action)> = vec![
+            (&desk, Action::Reveal(asked.clone())),
+            (&desk, Action::Reveal(asked.clone())),
+            (&desk, Action::Reveal(asked.clone())),
+            (&desk, Action::Escalate(asked)),
             (&desk, many::ask(&[machine.as_str(), key.machine.as_str()])),
             (&desk, many::show(waiting, &[key_id.0.as_u128()])),
-            (&desk, grant(waiting).into()),
-            (&officer, grant(waiting).into()),
+            (&desk, grant(waiting)),
+            (&officer, grant(waiting)),
             (&officer, require(false)),
-            (&officer, Grown::Added(AddedAction::LiftBlock("eve".to_owned()))),
+            (&officer, Action::LiftBlock("eve".to_owned())),
             (&officer, self.fleet.policy("{}")),
-            (
-                &officer,
-                Action::SetCompliancePolicy(SetPolicy { policy: "{}".to_owned(), replaces: 0 }).into(),
-            ),
+            (&officer, Action::SetCompliancePolicy(SetPolicy { policy: "{}".to_owned(), replaces: 0 })),
             (&officer, self.fleet.add_recipient("age1eves")),
             (
                 &officer,
                 Action::ChangeRecipients(
                     RecipientChange::Remove(vec!["age1offline".to_owned()]),
                     Some(rotated),
-                )
-                .into(),
+                ),
             ),
             // Under the same data key, so that the keys of this test stay valid.
-            (&officer, Action::RotateKeyring(keyring.clone()).into()),
-            (&operator, Action::RemoveNode(RemoveNode { node: 1, keyring: keyring.clone() }).into()),
+            (&officer, Action::RotateKeyring(keyring.clone())),
+            (&operator, Action::RemoveNode(RemoveNode { node: 1, keyring: keyring.clone() })),
             (
                 &operator,
-                Action::AdmitNode(AdmitNode { node: node(small.into(), (small + 1).into()), keyring }).into(),
+                Action::AdmitNode(AdmitNode { node: node(small.into(), (small + 1).into()), keyring }),
             ),
-            (&operator, Action::Backup(BackupAction::Export).into()),
-            (&operator, Action::RequestExemption(exemption).into()),
-            (&officer, Action::DecideExemption(decision).into()),
-            (&officer, Action::SignOut(1).into()),
+            (&operator, Action::Backup(BackupAction::Export)),
+            (&operator, Action::RequestExemption(exemption)),
+            (&officer, Action::DecideExemption(decision)),
+            (&officer, Action::SignOut(1)),
             (&officer, invitation(InvitationAction::Invite { id: token, invitee, hours: 720 })),
             (
                 &operator,
@@ -226,20 +222,20 @@ impl Search {
                     public_key: [small + 10; 32],
                 }),
             ),
-            (&sender, Action::Escrow(escrow.clone()).into()),
-            (&sender, Action::EscrowPending(escrow.clone()).into()),
+            (&sender, Action::Escrow(escrow.clone())),
+            (&sender, Action::EscrowPending(escrow.clone())),
             (&sender, filing(Filing::Escrow(escrow.clone(), KeyState::Active))),
-            (&sender, Action::ConfirmKey(ConfirmKey { machine: own.clone(), key_id }).into()),
-            (&sender, Action::ReportCompliance(vec![report]).into()),
-            (&importer, Action::EscrowMany(vec![BatchedEscrow { request, escrow }]).into()),
-            (&importer, Action::ImportKeys(vec![imported.clone()]).into()),
+            (&sender, Action::ConfirmKey(ConfirmKey { machine: own.clone(), key_id })),
+            (&sender, Action::ReportCompliance(vec![report])),
+            (&importer, Action::EscrowMany(vec![BatchedEscrow { request, escrow }])),
+            (&importer, Action::ImportKeys(vec![imported.clone()])),
             (&importer, filing(Filing::ImportKeys(vec![(imported, notes)]))),
-            (&importer, Action::ImportMachines(vec![row.clone()]).into()),
+            (&importer, Action::ImportMachines(vec![row.clone()])),
             (&importer, filing(Filing::ImportMachines(vec![(row, notes)]))),
             (&importer, access(AccessAction::Label(vec![label.clone()]))),
             (
                 &importer,
-                Grown::Added(AddedAction::JoinSources {
+                Action::JoinSources {
                     links: Vec::from([false, true].map(|is_apart| SourceLink {
                         source: source.clone(),
                         label: label.clone(),
@@ -254,7 +250,7 @@ impl Search {
                         ),
                     ],
                     sealings: Vec::new(),
-                }),
+                },
             ),
             (&importer, people),
             (
@@ -293,8 +289,7 @@ impl Search {
                     history: None,
                     seen: Vec::new(),
                     instead_of: None,
-                }])
-                .into(),
+                }]),
             ),
             (&officer, salvage.clone()),
             (&officer, salvage.clone()),

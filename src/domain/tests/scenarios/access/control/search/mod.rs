@@ -8,6 +8,7 @@ use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::command::BackupAction;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::policy::document::Policy;
 use strongroom_domain::salvage::Change;
 use strongroom_domain::testing::{node, variants_of};
 use strongroom_values::sealed::Fingerprint;
@@ -108,13 +109,13 @@ impl Search {
         let (by, action) = self.draw();
         let told = format!("{} {action:?}", by.0);
         let reply = self.fleet.answer(&by, action.clone()).reply;
-        match (action.released(), &reply) {
-            (None, Reply::Revealed(_)) if action.kind() == "reveal-many" => {
+        match (&action, &reply) {
+            (Action::RevealMany(_), Reply::Revealed(_)) => {
                 return Err(format!("many keys need nobody, after {told}"));
             }
             (_, Reply::Revealed(_)) => self.shown_at.push(self.fleet.now),
             (
-                Some(Action::Enrolment(EnrolmentAction::Enrol { machine, public_key, .. })),
+                Action::Enrolment(EnrolmentAction::Enrol { machine, public_key, .. }),
                 Reply::EnrolmentChanged,
             ) => {
                 self.devices.push(Staff(
@@ -135,7 +136,7 @@ impl Search {
             matches!(decision, Disclosure::Granted(_))
         };
         let today = self.shown_at.iter().filter(|at| at.0 + DAY_MS > self.fleet.now.0).count();
-        let (policy, first) = (lookup::policy(state).unwrap(), latest::Policy::from_json(POLICY).unwrap());
+        let (policy, first) = (lookup::policy(state).unwrap(), Policy::from_json(POLICY).unwrap());
         let profiles: Vec<ProfileRecord> = state.all().unwrap();
         let faults = [
             (
@@ -194,7 +195,6 @@ fn one_person_with_all_roles_gets_around_no_guard() {
     }
     let all = [
         variants_of::<Action>(),
-        variants_of::<AddedAction>(),
         variants_of::<AccessAction>(),
         variants_of::<MachineChange>(),
         variants_of::<Filing>(),
@@ -205,7 +205,7 @@ fn one_person_with_all_roles_gets_around_no_guard() {
         variants_of::<RecipientChange>(),
         variants_of::<Change>(),
     ];
-    for name in all.concat().into_iter().filter(|name| *name != "Example") {
+    for name in all.concat() {
         let is_excused = NOT_DRAWN.iter().any(|(_, names)| names.contains(&name));
         assert_ne!(drawn.contains(name), is_excused, "let Eve draw {name}, or say why it cannot help her");
     }

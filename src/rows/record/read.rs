@@ -1,37 +1,22 @@
-//! Reads the MessagePack that `rmp_serde::to_vec_named` writes.
+//! Reads MessagePack.
 //!
 //! rmp-serde's own reader compiles its whole parser again for every type, which adds megabytes to the program. Here only
-//! [`Reader::token`] parses, and it is not generic. A struct must be a map with the names of its fields, as it is written.
-
-#[cfg(test)]
-mod tests;
+//! [`Reader::token`] parses, and it is not generic. A struct must be a map, from the numbers or the names of its fields.
 
 use rmp::Marker;
-use serde::de::value::{Error, StrDeserializer};
+use serde::de::value::Error;
 use serde::de::{DeserializeSeed, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor};
-use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
+use serde::{Deserializer, forward_to_deserialize_any};
 
 /// Far deeper than any stored value. It keeps damaged input from overflowing the stack.
 const DEPTH_MAX: usize = 64;
 
-/// Decodes the value at the start of `bytes`.
-pub fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, Error> {
-    T::deserialize(&mut Reader { rest: bytes, depth: 0 })
-}
-
-/// The name and the encoded content of the variant at the start of `bytes`; `None` unless it is a variant with content.
-pub fn variant(bytes: &[u8]) -> Option<(&str, &[u8])> {
-    let mut reader = Reader { rest: bytes, depth: 0 };
-    match (reader.token().ok()?, reader.token().ok()?) {
-        (Token::Map(1), Token::Text(name)) => Some((name, reader.rest)),
-        _ => None,
-    }
-}
-
-struct Reader<'de> {
-    rest: &'de [u8],
+pub(super) struct Reader<'de> {
+    pub rest: &'de [u8],
     /// How many arrays and maps are open.
     depth: usize,
+    /// A variant need not be read beyond its number.
+    may_stop: bool,
 }
 
 /// A plain value, or the start of an array or a map with its number of entries.
@@ -48,6 +33,19 @@ enum Token<'de> {
 }
 
 impl<'de> Reader<'de> {
+    pub fn new(bytes: &'de [u8]) -> Self {
+        Self { rest: bytes, depth: 0, may_stop: false }
+    }
+
+    pub fn may_stop(self) -> Self {
+        Self { may_stop: true, ..self }
+    }
+
+    /// Passes over `marker`, if that comes next.
+    fn skips(&mut self, marker: Marker) -> bool {
+        self.rest.strip_prefix(&[marker.to_u8()]).map(|rest| self.rest = rest).is_some()
+    }
+
     fn token(&mut self) -> Result<Token<'de>, Error> {
         use Marker::*;
         let marker = Marker::from_u8(self.take(1)?[0]);
@@ -108,7 +106,11 @@ impl<'de> Reader<'de> {
         let mut entries = Entries { reader: self, left };
         let value = visit(&mut entries);
         entries.reader.depth -= 1;
-        if value.is_ok() && entries.left > 0 { Err(expected("fewer entries")) } else { value }
+        if value.is_ok() && entries.left > 0 && !entries.reader.may_stop {
+            Err(expected("fewer entries"))
+        } else {
+            value
+        }
     }
 }
 
@@ -150,16 +152,15 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let Some(rest) = self.rest.strip_prefix(&[Marker::Null.to_u8()]) else {
-            return visitor.visit_some(self);
-        };
-        self.rest = rest;
-        visitor.visit_none()
+        if self.skips(Marker::Null) { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let Token::Text(name) = self.token()? else { return Err(expected("a name")) };
-        visitor.visit_str(name)
+        match self.token()? {
+            Token::Unsigned(number) => visitor.visit_u64(number),
+            Token::Text(name) => visitor.visit_str(name),
+            _ => Err(expected("the number or the name of a field or a variant")),
+        }
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -189,14 +190,10 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         visitor.visit_unit()
     }
 
-    /// A variant is its name, or a map from its name to its content.
+    /// A variant is its number or name, or a map from that to its content.
     fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Error> {
-        let (name, contents) = match self.token()? {
-            Token::Map(1) => (self.token()?, 1),
-            name => (name, 0),
-        };
-        let Token::Text(name) = name else { return Err(expected("the name of a variant")) };
-        self.entries(contents, |content| visitor.visit_enum(Variant { name, content }))
+        let contents = self.skips(Marker::FixMap(1)).into();
+        self.entries(contents, |content| visitor.visit_enum(Variant { content }))
     }
 }
 
@@ -243,7 +240,6 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
 }
 
 struct Variant<'a, 'b, 'de> {
-    name: &'de str,
     /// One entry, or none for a unit variant.
     content: &'a mut Entries<'b, 'de>,
 }
@@ -253,7 +249,7 @@ impl<'de> EnumAccess<'de> for Variant<'_, '_, 'de> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
-        Ok((seed.deserialize(StrDeserializer::<Error>::new(self.name))?, self))
+        Ok((seed.deserialize(&mut *self.content.reader)?, self))
     }
 }
 

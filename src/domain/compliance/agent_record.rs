@@ -4,10 +4,11 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{DeviceId, KeyId, MachineId, Timestamp};
 use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
-use super::AgentReport;
+use super::agent::AgentReport;
 use crate::keys::KeyRecord;
 use crate::machines::reported::MachineReport;
-use crate::state::growth::AddedRow;
+use crate::state::Table;
+use crate::state::keyed::KeyedRow;
 
 /// A recovery is unusual this long after a change or another recovery. The finding then lasts as long.
 const UNUSUAL_FOR_MS: u64 = 7 * DAY_MS;
@@ -105,8 +106,8 @@ pub(crate) struct Noted {
     pub unusual: Option<RecoveryCause>,
 }
 
-impl AddedRow for AgentRecord {
-    const TABLE: u8 = 150;
+impl KeyedRow for AgentRecord {
+    const TABLE: Table = Table::Agent;
 
     fn machine(&self) -> Option<&MachineId> {
         Some(&self.machine)

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use uuid::Uuid;
 
-use super::decode;
+use super::{decode_message_pack as decode, encode};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Unit;
@@ -58,6 +58,45 @@ fn values(lengths: &[usize]) -> Vec<Value> {
 fn everything_that_rmp_serde_writes_is_read_back() {
     let values = values(&[0, 15, 16, 31, 32, 255, 256, 65_536]);
     assert!(decode::<Vec<Value>>(&to_vec_named(&values).unwrap()).unwrap() == values);
+}
+
+#[test]
+fn everything_that_is_written_is_read_back_and_is_message_pack() {
+    let values = values(&[0, 15, 16, 31, 32, 255, 256, 65_536]);
+    let bytes = encode(&values);
+    assert!(super::decode::<Vec<Value>>(&bytes).unwrap() == values);
+    assert!(rmp_serde::from_slice::<Vec<Value>>(&bytes[1..]).unwrap() == values);
+}
+
+#[test]
+fn a_type_grows_at_its_end_and_its_names_are_free() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    enum First {
+        Row {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            one: Option<u8>,
+            two: u8,
+        },
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Later {
+        Renamed {
+            first: Option<u8>,
+            second: u8,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            third: Vec<u8>,
+        },
+        Added,
+    }
+    let first = First::Row { one: None, two: 7 };
+    let later = |third: &[u8]| Later::Renamed { first: None, second: 7, third: third.to_vec() };
+    assert_eq!(encode(&first), [2, 0x81, 0, 0x81, 1, 7]);
+    assert_eq!(super::decode::<Later>(&encode(&first)).unwrap(), later(&[]));
+    assert_eq!(super::decode::<First>(&encode(&later(&[]))).unwrap(), first);
+    for grown in [later(&[1]), Later::Added] {
+        assert!(super::decode::<First>(&encode(&grown)).is_err(), "{grown:?}");
+    }
 }
 
 #[test]

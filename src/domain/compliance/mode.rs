@@ -166,8 +166,7 @@ impl CompliancePolicy {
     /// The mode of the computers that are only in `group`; `None` if the group simply follows all computers.
     pub fn own_mode(&self, group: &GroupSettings) -> Option<AgentMode> {
         let (mode, _) = self.settings_in(&[group]);
-        let is_set =
-            group.may_change().is_some() || (group.enforce.is_some() && self.added.may_change.is_none());
+        let is_set = group.may_change().is_some() || (group.enforce.is_some() && self.may_change.is_none());
         (is_set || mode != self.default_mode()).then_some(mode)
     }
 

@@ -1,0 +1,265 @@
+//! The loader: makes today's rows of the [plain records](crate::old) of earlier releases. When a type of row changes, only its
+//! arm in [`load_row`] has to follow.
+
+use std::path::Path;
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use strongroom_domain::access::approvals::UserChanges;
+use strongroom_domain::access::approvals::need::FormerLinks;
+use strongroom_domain::access::approvals::request::{Listed, Request};
+use strongroom_domain::access::approvals::reveal::{Approval, UsedApproval};
+use strongroom_domain::access::credentials::enrolment::{
+    DeviceRecord, EnrolmentKeyRecord, Namesakes, UsedCertificates,
+};
+use strongroom_domain::access::credentials::invitations::{
+    InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
+};
+use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord};
+use strongroom_domain::access::credentials::source::SessionGeneration;
+use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
+use strongroom_domain::access::disclosure::wave::Wave;
+use strongroom_domain::access::names::MachineName;
+use strongroom_domain::access::people::accounts::DirectoryRun;
+use strongroom_domain::access::people::leavers::{Disabled, FormerHolder};
+use strongroom_domain::access::people::{Person, PersonIndex};
+use strongroom_domain::access::records::control::Control;
+use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::access::records::key_past::KeyPast;
+use strongroom_domain::access::records::machine_access::MachineAccess;
+use strongroom_domain::access::records::usage::Usage;
+use strongroom_domain::apply::ImportChanges;
+use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::audit::expiry::AuditExpiry;
+use strongroom_domain::audit::journal::ReconciledEntry;
+use strongroom_domain::audit::notify::ReceiverRecord;
+use strongroom_domain::audit::{AuditRecord, AuditedDenial, Heads};
+use strongroom_domain::cluster::backup::BackupRecord;
+use strongroom_domain::cluster::lineage::Lineage;
+use strongroom_domain::cluster::recipients::OfflineRecipients;
+use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom_domain::command::requests::{RequestRow, RequestSlot};
+use strongroom_domain::compliance::agent_record::AgentRecord;
+use strongroom_domain::compliance::exemption::{Exemption, ExemptionTally};
+use strongroom_domain::compliance::policy::CompliancePolicyRecord;
+use strongroom_domain::keys::sources::{ImportLog, IndexProgress, KeySources, SecretRecord};
+use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
+use strongroom_domain::machines::inventory::InventoryRecord;
+use strongroom_domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
+use strongroom_domain::machines::{MachineRecord, UserMachine};
+use strongroom_domain::policy::PolicyRecord;
+use strongroom_domain::salvage::{AwaitedPast, Decision, HandedOver, LastEnding, LastErasure};
+use strongroom_domain::state::features::{FeatureLevelRecord, ReviewRecord};
+use strongroom_domain::state::keyed::Keyed;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::{Row, Rows, Table};
+use strongroom_rows::encoding::FormatError;
+use strongroom_rows::{StateError, Tables, record};
+use strongroom_store::StoreError;
+use strongroom_store::rewritten::PutRow;
+use strongroom_store::view::View;
+use strongroom_values::ids::Timestamp;
+
+use crate::levels::ReleaseProgress;
+use crate::old;
+
+/// Releases after 0.2.0 kept their new tables in this one, each under its number. Under the number of an older table, they
+/// kept further fields of its rows.
+const HOST: u8 = 33;
+
+/// Whether an earlier release has stored `rows`, so that they must be [loaded] before anything can read them.
+pub fn is_of_earlier_release(rows: &dyn Rows) -> Result<bool, StateError> {
+    Ok(rows.value(Table::Cluster, ONLY_ROW)?.is_some_and(|cluster| old::is_old(&cluster)))
+}
+
+/// `view` with rows of today's types. Those of an earlier release are loaded into a temporary copy in the folder `scratch`. They
+/// keep their feature level. Blocks.
+///
+/// # Errors
+/// [`StoreError::State`] if a row does not decode. Otherwise as [`View::rewritten`].
+pub fn loaded(view: &View, scratch: &Path) -> Result<View, StoreError> {
+    load(view, scratch, Err)
+}
+
+/// As [`loaded`], for a state that may be damaged. Rows that cannot be read are left out, and the first such error is returned
+/// with the rest.
+pub fn loaded_in_part(view: &View, scratch: &Path) -> Result<(View, Option<StoreError>), StoreError> {
+    let mut damage = None;
+    let view = load(view, scratch, |error| {
+        damage.get_or_insert(error);
+        Ok(())
+    })?;
+    Ok((view, damage))
+}
+
+fn load(
+    view: &View,
+    scratch: &Path,
+    on_damage: impl FnMut(StoreError) -> Result<(), StoreError>,
+) -> Result<View, StoreError> {
+    if !is_of_earlier_release(view)? {
+        return Ok(view.clone());
+    }
+    view.rewritten(scratch, |table, key, value, put| load_row(view, table, key, value, put), on_damage)
+}
+
+/// Decodes a single row that any release may have stored, without the fields that old ones kept in other rows.
+pub fn decode_row<R: Row>(value: &[u8]) -> Result<R, FormatError> {
+    if old::is_old(value) { old::decode(old::type_of(R::TABLE as u8)?, value) } else { record::decode(value) }
+}
+
+/// Decodes a file with the keys of log entries that were cut off, which any release may have written.
+pub fn cut_off_keys(content: &[u8]) -> Result<Unapplied, FormatError> {
+    if old::is_old(content) { old::decode("Unapplied", content) } else { record::decode(content) }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct FurtherFields {
+    denial: Option<Denial>,
+    is_for_other_user: bool,
+    proofs_since: Option<Timestamp>,
+}
+
+/// Puts the rows that take the place of one of the `old` rows.
+pub(crate) fn load_row(
+    old: &dyn Tables,
+    table: u8,
+    key: &[u8],
+    value: &[u8],
+    put: PutRow<'_>,
+) -> Result<(), StateError> {
+    let mut row = OldRow { table, key, value, put };
+    let further = || -> Result<FurtherFields, StateError> {
+        let Some(value) = old.get(HOST, &[&[table], key].concat())? else {
+            return Ok(FurtherFields::default());
+        };
+        Ok(decode::<Keyed<FurtherFields>>(HOST, "Hosted", &value)?.row)
+    };
+    match (table, key) {
+        (10, _) => {
+            let FurtherFields { denial, is_for_other_user, .. } = further()?;
+            row.changed(|row| RequestRow { denial, is_for_other_user, ..row })
+        }
+        (13, _) => {
+            let proofs_since = further()?.proofs_since;
+            row.changed(|row| FeatureLevelRecord { proofs_since, ..row })
+        }
+        (16, _) => {
+            let overruled = further()?.denial;
+            row.changed(|row| Approval { overruled, ..row })
+        }
+        // The further fields of those three.
+        (HOST, [10 | 13 | 16, ..]) => Ok(()),
+        (HOST, [6, ..]) => row.same::<Keyed<KeyPast>>(),
+        (HOST, [9, ..]) => row.same::<Keyed<AuditedDenial>>(),
+        (HOST, [36, ..]) => row.same::<Keyed<Namesakes>>(),
+        (HOST, [38, ..]) => row.same::<Keyed<Usage>>(),
+        (HOST, [39, ..]) => row.same::<Keyed<Disabled>>(),
+        (HOST, [140, ..]) => row.same::<Keyed<Decision>>(),
+        (HOST, [141, ..]) => row.same::<Keyed<HandedOver>>(),
+        (HOST, [142, ..]) => row.same::<Keyed<LastEnding>>(),
+        (HOST, [143, ..]) => row.same::<Keyed<LastErasure>>(),
+        (HOST, [150, ..]) => row.same::<Keyed<AgentRecord>>(),
+        (HOST, [160, ..]) => row.same::<Keyed<Control>>(),
+        (HOST, [161, ..]) => row.same::<Keyed<UserChanges>>(),
+        (HOST, [162, ..]) => row.same::<Keyed<Request>>(),
+        (HOST, [163, ..]) => row.same::<Keyed<Listed>>(),
+        (HOST, [164, ..]) => row.same::<Keyed<FormerLinks>>(),
+        (HOST, [165, ..]) => row.same::<Keyed<Wave>>(),
+        (HOST, [166, ..]) => row.same::<Keyed<AwaitedPast>>(),
+        (HOST, [170, ..]) => row.same::<Keyed<ImportChanges>>(),
+        (HOST, [171, ..]) => row.same::<Keyed<DirectoryRun>>(),
+        (HOST, [172, ..]) => row.same::<Keyed<FormerHolder>>(),
+        (HOST, [173, ..]) => row.same::<Keyed<ReleaseProgress>>(),
+        (1, _) => row.same::<ClusterRecord>(),
+        (2, _) => row.same::<Heads>(),
+        (3, _) => row.same::<KeyringRecord>(),
+        (4, _) => row.same::<NodeRecord>(),
+        (5, _) => row.same::<MachineRecord>(),
+        (6, _) => row.same::<KeyRecord>(),
+        (7, _) => row.same::<MachineKey>(),
+        (8, _) => row.same::<UserMachine>(),
+        (9, _) => row.same::<AuditRecord>(),
+        (11, _) => row.same::<RequestSlot>(),
+        (12, _) => row.same::<DepartedNode>(),
+        (14, _) => row.same::<PolicyRecord>(),
+        (15, _) => row.same::<RevealTally>(),
+        (17, _) => row.same::<ReconciledEntry>(),
+        (18, _) => row.same::<KeyHistory>(),
+        (19, _) => row.same::<DenialTally>(),
+        (20, _) => row.same::<ResealRecord>(),
+        (21, _) => row.same::<ComplianceRecord>(),
+        (22, _) => row.same::<ComplianceChange>(),
+        (23, _) => row.same::<Exemption>(),
+        (24, _) => row.same::<CompliancePolicyRecord>(),
+        (25, _) => row.same::<UsedApproval>(),
+        (26, _) => row.same::<LastContact>(),
+        (27, _) => row.same::<HistoryIndex>(),
+        (28, _) => row.same::<InventoryRecord>(),
+        (29, _) => row.same::<ExemptionTally>(),
+        (30, _) => row.same::<MachineName>(),
+        (31, _) => row.same::<OlderKey>(),
+        (32, _) => row.same::<KeyOrigin>(),
+        (HOST, []) => row.same::<ReviewRecord>(),
+        (34, _) => row.same::<SessionGeneration>(),
+        (35, _) => row.same::<EnrolmentKeyRecord>(),
+        (36, _) => row.same::<DeviceRecord>(),
+        (37, _) => row.same::<BackupRecord>(),
+        (38, _) => row.same::<MachineAccess>(),
+        (39, _) => row.same::<Person>(),
+        (40, _) => row.same::<PersonIndex>(),
+        (41, _) => row.same::<AuditExpiry>(),
+        (42, _) => row.same::<SecretRecord>(),
+        (43, _) => row.same::<IndexProgress>(),
+        (44, _) => row.same::<KeySources>(),
+        (45, _) => row.same::<ImportLog>(),
+        (46, _) => row.same::<OfflineRecipients>(),
+        (50, _) => row.same::<Lineage>(),
+        (55, _) => row.same::<ListRecord>(),
+        (56, _) => row.same::<ListPart>(),
+        (57, _) => row.same::<UsedCertificates>(),
+        (70, _) => row.same::<InvitationRecord>(),
+        (71, _) => row.same::<ProfileRecord>(),
+        (72, _) => row.same::<NodeKeyRecord>(),
+        (73, _) => row.same::<KnownAuthority>(),
+        (80, _) => row.same::<ReceiverRecord>(),
+        _ => Err(StateError(format!("no release had a row like this one in table {table}").into())),
+    }
+}
+
+struct OldRow<'a> {
+    table: u8,
+    key: &'a [u8],
+    value: &'a [u8],
+    put: PutRow<'a>,
+}
+
+impl OldRow<'_> {
+    /// Loads a row whose fields have kept their names and meanings.
+    fn same<R: Row>(&mut self) -> Result<(), StateError> {
+        self.changed(|row: R| row)
+    }
+
+    /// Reads the plain record as a `P`, and puts the row that `change` makes of that.
+    fn changed<P: DeserializeOwned, R: Row>(
+        &mut self,
+        change: impl FnOnce(P) -> R,
+    ) -> Result<(), StateError> {
+        let is_hosted = self.table == HOST && !self.key.is_empty();
+        let name = if is_hosted {
+            "Hosted"
+        } else {
+            old::type_of(self.table).map_err(|error| StateError(error.into()))?
+        };
+        let row = change(decode(self.table, name, self.value)?);
+        (self.put)(R::TABLE as u8, &row.key(), record::encode(&row));
+        Ok(())
+    }
+}
+
+fn decode<P: DeserializeOwned>(table: u8, name: &str, value: &[u8]) -> Result<P, StateError> {
+    old::decode(name, value).map_err(|error| {
+        StateError(format!("a record in the old table {table} cannot be read: {error}").into())
+    })
+}
