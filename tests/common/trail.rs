@@ -102,10 +102,14 @@ async fn chain_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<A
     records
 }
 
-/// The chain after `head`, without what was salvaged at its end. A node returns keys that were cut off its log some seconds
-/// after a change of the leader, so they may come while trails are compared.
+/// The [settled] chain after `head`.
 pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
-    let mut records = chain_after(test, node, head).await;
+    settled(chain_after(test, node, head).await)
+}
+
+/// `records` without what was salvaged at their end. A node returns keys that were cut off its log some seconds after a
+/// change of the leader, so they may come while trails are compared.
+pub fn settled(mut records: Vec<AuditRecord>) -> Vec<AuditRecord> {
     let is_salvaged = |last: &mut AuditRecord| {
         matches!(last.event, AuditEvent::KeySalvaged { .. })
             || matches!(last.event, AuditEvent::ChangeSalvaged { .. })

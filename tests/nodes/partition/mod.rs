@@ -31,7 +31,7 @@ use self::asked::{Asked, Tally};
 use self::clients::Clients;
 use self::plan::{Event, Plan};
 use crate::common::network::{Network, three_nodes_on_a_network};
-use crate::common::trail::{all_on_record, audit_of};
+use crate::common::trail::{all_on_record, audit_of, settled};
 use crate::common::*;
 
 /// How many seeds a normal run has.
@@ -148,7 +148,7 @@ impl Trial {
             assert!(self.test.cluster.stop(node).await.expect("stopped"), "by itself");
         }
         for node in ALL {
-            let records = audit_of(&self.test, node).await;
+            let records = settled(audit_of(&self.test, node).await);
             assert_eq!(records.last().map(AuditRecord::head), Some(self.head), "node {node}");
             on_record::compare(&records, all);
         }

@@ -116,7 +116,7 @@ pub(crate) fn note_freed(state: &mut dyn State, names: &[UserName], at: Timestam
     names.iter().for_each(|name| Decision { at }.put(state, &NameDigest::of(name).freed_key(at)));
 }
 
-/// Like [`note`], for a release at the time `at` that an upgrade or a salvage finds only `now`.
+/// Like `note`, for a release at the time `at` that an upgrade or a salvage finds only `now`.
 pub fn note_late(
     state: &mut dyn State,
     names: &[UserName],

@@ -9,7 +9,7 @@
 //!   desk like any survivor. Its journal is the one that the earlier release uses, so it survives going on and going back.
 //! - **Evidence.** It exports, signs and compares nothing, because the provisional state may never become the cluster's.
 //!
-//! [`duty`] takes the steps of the [agreement](strongroom_upgrade::agreement).
+//! `duty` takes the steps of the [agreement](strongroom_upgrade::agreement).
 
 pub(super) mod duty;
 
