@@ -1,6 +1,8 @@
 //! A replica in memory, and the commands that many tests begin with. Other crates get it with the feature `testing`.
 #![allow(missing_docs, clippy::unwrap_used, reason = "only tests use it")]
 
+use std::cell::Cell;
+
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 use strongroom_values::deposit::RowNotes;
@@ -13,16 +15,15 @@ use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use crate::access::credentials::source::{Credential, RecordedSource, Source};
-use crate::apply::sealed_digest;
 use crate::apply::unapplied::{EntryRows, Unapplied};
 use crate::audit::AuditRecord;
 use crate::audit::expiry::AuditExpiry;
 use crate::cluster::{KeyringRecord, NodeRecord};
-use crate::command::filing::{Filing, SealedCopy, SealingRequest};
 use crate::command::{
-    Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, ResealedKey,
-    Reveal, SetPolicy,
+    Action, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, Reveal, SetPolicy,
 };
+use crate::keys::KeyRecord;
+use crate::keys::sealer::{KeyPlace, Resealed, Sealer, Sealing};
 use crate::machines::reported::MachineReport;
 use crate::reports::lookup;
 use crate::state::memory::Memory;
@@ -105,51 +106,57 @@ pub fn day(number: u64) -> Timestamp {
 
 /// Applies a command once.
 pub fn apply(state: &mut dyn State, position: LogPosition, command: &Command) -> Result<Reply, StateError> {
-    Ok(command.apply(state, position)?.reply)
+    Ok(command.apply(state, position, &SameBytes)?.reply)
 }
 
-/// Applies a command, and again with the sealings that it asks for, as a node does.
+/// Applies a command until it has moved all of its keys, as a node does.
 pub fn apply_to_end(state: &mut Memory, position: LogPosition, command: &Command) -> Reply {
-    let again =
-        |state: &mut Memory, action| apply_to_end(state, position, &Command { action, ..command.clone() });
-    let reply = apply(state, position, command).unwrap();
-    match (reply, command.action.clone()) {
-        (reply, Action::JoinSources { .. }) => reply,
-        (Reply::NeedsSealing(requests), action) => again(state, action.with_sealings(sealings(requests))),
-        (Reply::EscrowedMany(mut answers), action) => {
-            for (place, answer) in answers.iter_mut().enumerate() {
-                let EscrowAnswer::NeedsSealing(requests) = answer.clone() else { continue };
-                let key = match &action {
-                    Action::Filing(Filing::ImportKeys(keys), _) => keys[place].clone(),
-                    Action::ImportKeys(keys) => (keys[place].clone(), RowNotes::default()),
-                    Action::EscrowMany(keys) => {
-                        let BatchedEscrow { request, escrow } = keys[place].clone();
-                        (
-                            ImportedKey { request, escrow, domain: String::new(), made_at: None },
-                            RowNotes::default(),
-                        )
-                    }
-                    other => panic!("{other:?}"),
-                };
-                let action = Action::Filing(Filing::ImportKeys(vec![key]), sealings(requests));
-                let Reply::EscrowedMany(mut one) = again(state, action) else { panic!() };
-                *answer = one.remove(0);
-            }
-            Reply::EscrowedMany(answers)
+    loop {
+        let sealer = Watched::default();
+        let reply = command.apply(state, position, &sealer).unwrap().reply;
+        let is_unfinished = match &reply {
+            Reply::EscrowedMany(answers) => answers.contains(&EscrowAnswer::Unfinished),
+            reply => *reply == Reply::Unfinished,
+        };
+        if !(is_unfinished && sealer.0.get()) {
+            return reply;
         }
-        (reply, _) => reply,
     }
 }
 
-pub fn sealings(requests: Vec<SealingRequest>) -> Vec<SealedCopy> {
-    let seal = |SealingRequest { key, to }: SealingRequest| {
-        let (key_id, was) = (key.id, sealed_digest(&key));
-        SealedCopy {
-            key: ResealedKey { key_id, was, sealed: key.sealed, sealed_package: key.sealed_package },
-            to,
-        }
-    };
-    requests.into_iter().map(seal).collect()
+/// Moves keys without changing their ciphertexts.
+pub struct SameBytes;
+
+impl Sealer for SameBytes {
+    fn seal(&self, keyring: &KeyringRecord, moves: &[(&KeyRecord, KeyPlace)]) -> Result<Sealing, StateError> {
+        let current = |old: &Sealed| Sealed { key_version: keyring.current_key_version, ..old.clone() };
+        let same = |(key, _): &(&KeyRecord, KeyPlace)| Resealed {
+            sealed: current(&key.sealed),
+            sealed_package: key.sealed_package.as_ref().map(current),
+        };
+        Ok(Sealing::Done(moves.iter().map(same).collect()))
+    }
+}
+
+/// As [`SameBytes`], and notes whether it was used.
+#[derive(Default)]
+struct Watched(Cell<bool>);
+
+impl Sealer for Watched {
+    fn seal(&self, keyring: &KeyringRecord, moves: &[(&KeyRecord, KeyPlace)]) -> Result<Sealing, StateError> {
+        self.0.set(true);
+        SameBytes.seal(keyring, moves)
+    }
+}
+
+/// The key of an import that says nothing else about it.
+pub fn imported(request: RequestId, escrow: Escrow) -> ImportedKey {
+    ImportedKey { request, escrow, domain: String::new(), made_at: None }
+}
+
+/// The rows of an import without notes.
+pub fn plain<T>(rows: impl IntoIterator<Item = T>) -> Vec<(T, RowNotes)> {
+    rows.into_iter().map(|row| (row, RowNotes::default())).collect()
 }
 
 pub fn identity(role: Role, name: &str) -> Identity {

@@ -3,7 +3,7 @@
 //! Such a hash leaves out the fields of a line that repeat others, and the names of all fields. So a line has this
 //! hash only if its details have exactly the listed fields, and its repeated fields say what the details imply.
 //!
-//! [`EVENTS`] is closed, and nothing in it may change: stored trails and signed checkpoints depend on it.
+//! `EVENTS` is closed, and nothing in it may change: stored trails and signed checkpoints depend on it.
 
 use serde_json::Value;
 use strongroom_values::digest::Canonical;
@@ -217,21 +217,26 @@ fn variant(value: &Value) -> Option<(&str, &Value)> {
     Some((name, content))
 }
 
-/// What the details of an event imply for the other fields of its line.
-struct Implied {
-    is_denied: bool,
-    is_degraded: bool,
-    decided_at: Option<Timestamp>,
-    caller: Recorded,
+/// What the details of an event up to version 0.4.0 imply for the other fields of its line.
+pub struct Implied {
+    /// Its `outcome`.
+    pub is_denied: bool,
+    /// Its `source`.
+    pub is_degraded: bool,
+    /// Its `decided_at`.
+    pub decided_at: Option<Timestamp>,
+    /// Its `actor`, `node` and `address`.
+    pub caller: Recorded,
 }
 
 impl Implied {
-    fn by(event: &str, details: &Fields, recorded: &Recorded) -> Option<Self> {
+    /// For an event that was `recorded` by this caller. `None` if the details lack something.
+    pub fn by(event: &str, details: &Fields, recorded: &Recorded) -> Option<Self> {
         // A decision without a quorum has its caller and its outcome in an object of its own.
         let decision = match event {
-            "reveal-reconciled" => details["reveal"].as_object(),
-            "approval-ask-reconciled" => details["ask"].as_object(),
-            "approval-decision-reconciled" => details["decision"].as_object(),
+            "reveal-reconciled" => details.get("reveal")?.as_object(),
+            "approval-ask-reconciled" => details.get("ask")?.as_object(),
+            "approval-decision-reconciled" => details.get("decision")?.as_object(),
             _ => None,
         };
         let field = |name: &str| decision.map_or_else(|| details.get(name), |decision| decision.get(name));
@@ -249,7 +254,7 @@ impl Implied {
         Some(Self {
             is_denied: matches!(event, "escrow-conflict" | "denials-unrecorded")
                 || field("denied").is_some_and(|why| !why.is_null())
-                || field("granted").is_some_and(|granted| granted == false)
+                || field("granted").or(field("accepted")).is_some_and(|granted| granted == false)
                 || field("decision").is_some_and(|ruling| ruling == "reject"),
             is_degraded: decision.is_some() || matches!(event, "approval-used-again" | "reveal-repeated"),
             decided_at: decision.and_then(|decision| decision["at"].as_u64()).map(Timestamp),

@@ -8,10 +8,10 @@
 //! | [`check`] | checks an export line by line, and says how it was tampered with |
 //! | [`line`](mod@line) | checks one line, and reads its place in the chain |
 //! | [`record`] | the fields of a line, and its hash |
-//! | `fields` | the hash of the events of version 0.1.0 |
+//! | [`fields`] | the hash of the events of version 0.1.0 |
 
 pub mod check;
-mod fields;
+pub mod fields;
 pub mod line;
 pub mod record;
 

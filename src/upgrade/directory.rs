@@ -24,13 +24,15 @@ use strongroom_values::ids::LogPosition;
 use crate::agreement::Standing;
 use crate::cut_over::{Conversion, CutOver};
 use crate::levels::LEVEL_OF_0_4;
+use crate::load::bytes_of_lines;
 use crate::old_log::OldLog;
 use crate::{OldEntry, Replay, blocking, converted, is_of_earlier_release, loaded};
 
 /// Bytes of entries that are read at once.
 const READ_BYTES: usize = 1024 * 1024;
 /// Disk space that an upgrade needs at most, in sizes of the rows. There are three snapshots, which are the provisional
-/// one, the proposal and the leader's, and two databases of twice that size. Today's rows are up to a quarter larger.
+/// one, the proposal and the leader's, and two databases of twice that size. Today's rows are up to a quarter larger,
+/// without the lines of the audit trail.
 const SPACE_FACTOR: u64 = 9;
 /// Disk space for the new log.
 const SPARE_BYTES: u64 = 64 * 1024 * 1024;
@@ -122,7 +124,10 @@ async fn convert_state(
     let Some(old_end) = log.last.max(applied.position) else { return Ok(None) };
     let tail_bytes = old.log.bytes_since(applied.position.map(|at| at.index)).map_err(StoreError::Log)?;
     let folder = directory.begin_upgrade()?;
-    let (needed, free) = (SPACE_FACTOR * (applied.bytes + tail_bytes) + SPARE_BYTES, free_bytes(&folder)?);
+    let view = old.state_store.view()?;
+    let line_bytes = blocking(move || Ok(bytes_of_lines(&view)?)).await?;
+    let needed = SPACE_FACTOR * (applied.bytes + tail_bytes + line_bytes) + SPARE_BYTES;
+    let free = free_bytes(&folder)?;
     if free < needed {
         return Err(StoreError::DiskFull { needed, free });
     }
@@ -139,9 +144,8 @@ async fn convert_state(
         // The chosen data may lack what follows, and then it comes back as after any change of the leader.
         keep_tail(&storage.log, view.clone(), provisional.index + 1)?;
         let Tail { mut state, membership, level, executed } = execute_tail(&storage.log, &view)?;
-        let (committed, end) = (provisional.index, old_end.index);
         let is_exact = Replay::behind(&view).level == LEVEL_OF_0_4;
-        OldLog { applied: old_applied, committed, end, is_exact, is_provisional: true }
+        OldLog { applied: old_applied, committed: provisional, end: old_end, is_exact, is_provisional: true }
             .put(&mut state, OldLog::KEY);
         storage.state_store.snapshot_with(&state, provisional, membership, &Snapshots::open(&snapshots)?)?;
         Ok((level, executed))

@@ -1,14 +1,12 @@
 //! The log entries of releases up to 0.4.0. They hold commands, which every replica has executed for itself.
 
 use bytes::{Buf as _, Bytes};
-use serde::{Deserialize, Serialize};
-use strongroom_domain::access::credentials::source::{Credential, RecordedSource, Source};
+use strongroom_domain::access::credentials::source::Credential;
 use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey, disputed};
 use strongroom_domain::apply::unchecked;
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::command::filing::Filing;
-use strongroom_domain::command::{Action, Command, Escrow, Reply, SalvagedKey};
+use strongroom_domain::command::{Action, Command, Escrow, Reply, Reveal, SalvagedKey};
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
@@ -17,11 +15,12 @@ use strongroom_domain::state::{RowsExt as _, StateError};
 use strongroom_rows::{Tables, TablesMut};
 use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
-use strongroom_values::ids::{Identity, LogPosition, RequestId, Timestamp};
+use strongroom_values::ids::{KeyId, LogPosition, RequestId};
 use strongroom_values::key_state::KeyState;
+use uuid::Uuid;
 
+use crate::commands::OldCommand;
 use crate::levels::LEVEL_OF_0_4;
-use crate::old;
 
 /// The version and the kind of such a log record. At least one command follows, each behind a length of four bytes.
 const HEADER: &[u8] = &[1, 1];
@@ -52,19 +51,23 @@ impl<'a> OldEntry<'a> {
         let undecodable =
             |error: FormatError| StoreError::Entry { index: self.position.index, reason: error.to_string() };
         for bytes in self.encoded_commands().map_err(undecodable)? {
-            let command = decode(bytes).map_err(undecodable)?;
-            if let Action::RaiseFeatureLevel(raised) = command.action {
+            let Some(mut old) = OldCommand::decode(bytes).map_err(undecodable)? else { continue };
+            if let Action::RaiseFeatureLevel(raised) = old.command.action {
                 // The state has a higher level by now. Without the record, all later ones would get other numbers.
-                let reply = command.apply(state, self.position)?.reply;
+                let reply = old.apply(state, self.position)?;
                 if matches!(reply, Reply::FeatureLevel(_)) && raised > *level {
                     *level = raised;
                     let event = AuditEvent::FeatureLevelRaised { level: raised };
-                    unchecked::audit(state, self.position, &command, event)?;
+                    unchecked::audit(state, self.position, &old.command, event)?;
                 }
             } else if *level == LEVEL_OF_0_4 {
-                command.apply(state, self.position)?;
+                old.apply(state, self.position)?;
             } else {
-                execute_generously(state, self.position, &with_trust(command))?;
+                // Up to level 12, an agent or an importer without a credential had a certificate that was issued by hand.
+                if old.command.lacks_credential() {
+                    old.command.source.credential = Credential::IssuedByHand;
+                }
+                execute_generously(state, self.position, &old)?;
             }
         }
         Ok(())
@@ -72,7 +75,8 @@ impl<'a> OldEntry<'a> {
 
     /// Adds the keys and keyrings of those commands that decode, without executing them.
     pub fn collect(self, found: &mut Unapplied) {
-        for command in self.encoded_commands().into_iter().flatten().filter_map(|bytes| decode(bytes).ok()) {
+        let encoded = self.encoded_commands().into_iter().flatten();
+        for OldCommand { command, .. } in encoded.filter_map(|bytes| OldCommand::decode(bytes).ok()?) {
             found.keyrings.extend(keyring_in(&command).cloned());
             found.keys.extend(keys_in(&command, self.position));
         }
@@ -88,63 +92,50 @@ impl<'a> OldEntry<'a> {
     }
 }
 
-/// The plain record of a command.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct OldCommand {
-    pub request: RequestId,
-    pub at: Timestamp,
-    pub by: Identity,
-    /// Up to level 12, the credential is text behind the caller's address.
-    pub source: RecordedSource,
-    pub action: (Option<CommandFields>, Action),
-}
-
-/// What a command has from level 13 on.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct CommandFields {
-    pub credential: Credential,
-}
-
-pub(crate) fn decode(bytes: &[u8]) -> Result<Command, FormatError> {
-    let OldCommand { request, at, by, source, action: (fields, action) } = old::decode("Command", bytes)?;
-    let source = match fields {
-        Some(CommandFields { credential }) => Source::new(source.node, source.address).with(credential),
-        None => source.parsed(),
-    };
-    Ok(Command { request, at, by, source, action })
-}
-
-/// Up to level 12, an agent or an importer without a credential had a certificate that was issued by hand.
-fn with_trust(mut command: Command) -> Command {
-    if command.lacks_credential() {
-        command.source.credential = Credential::IssuedByHand;
-    }
-    command
-}
-
 /// Executes `command`, and keeps the reveal or the keys that today's rules refuse.
 fn execute_generously(
     state: &mut impl TablesMut,
     position: LogPosition,
-    command: &Command,
+    old @ OldCommand { command, sealings }: &OldCommand,
 ) -> Result<(), StateError> {
     // Every release has refused all commands for another cluster.
     if lookup::cluster(state)?.is_none_or(|cluster| cluster.name != command.by.cluster) {
-        return command.apply(state, position).map(drop);
+        return old.apply(state, position).map(drop);
     }
-    if let Action::Reveal(reveal) | Action::Escalate(reveal) = &command.action
-        && !matches!(command.apply(&mut DryRun(state), position)?.reply, Reply::Revealed(_))
-        && unchecked::record_as_shown(state, position, command, reveal)?
-    {
-        return Ok(());
+    let reveals = reveals_in(command);
+    if !reveals.is_empty() && !matches!(old.apply(&mut DryRun(state), position)?, Reply::Revealed(_)) {
+        let mut is_recorded = false;
+        for (request, reveal) in reveals {
+            let single = Command { request, ..command.clone() };
+            is_recorded |= unchecked::record_as_shown(state, position, &single, &reveal)?;
+        }
+        if is_recorded {
+            return Ok(());
+        }
     }
-    let (keys, reply) = (keys_in(command, position), command.apply(state, position)?.reply);
+    let (keys, reply) = (keys_in(command, position), old.apply(state, position)?);
     // Every release that has this command has asked for the sealings too, and has then proposed it again.
-    let is_first_round = matches!((&command.action, &reply), (Action::Filing(..), Reply::NeedsSealing(_)));
+    let is_first_round = sealings.is_some() && reply == Reply::Unfinished;
     if is_first_round || matches!(reply, Reply::Escrowed(_)) {
         return Ok(());
     }
     keys.into_iter().try_for_each(|offered| keep_as_disputed(state, position, command, offered))
+}
+
+/// The keys that `command` asks to see. Each has a request ID of its own, which is the same in every retry.
+fn reveals_in(command: &Command) -> Vec<(RequestId, Reveal)> {
+    match &command.action {
+        Action::Reveal(reveal) | Action::Escalate(reveal) => vec![(command.request, reveal.clone())],
+        Action::RevealMany(page) => {
+            let reason = format!("request {} for the keys of many computers", page.request);
+            let single = |&key_id: &KeyId| {
+                let request = Uuid::from_u128(command.request.0.as_u128() ^ key_id.0.as_u128());
+                (RequestId(request), Reveal { key_id, user: None, reason: reason.clone() })
+            };
+            page.keys.iter().map(single).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Stores a key of `command` that is still missing, unless no release would have accepted it.
@@ -206,12 +197,7 @@ fn keys_in(command: &Command, position: LogPosition) -> Vec<UnappliedKey> {
         Action::Salvage(keys) | Action::HandedOverKeys(keys) => keys.iter().map(salvaged).collect(),
         Action::Escrow(escrow) => vec![offered(escrow, KeyState::Active)],
         Action::EscrowPending(escrow) => vec![offered(escrow, KeyState::Pending)],
-        Action::Filing(Filing::Escrow(escrow, state), _) => vec![offered(escrow, *state)],
-        Action::EscrowMany(keys) => keys.iter().map(|key| imported(&key.escrow)).collect(),
-        Action::ImportKeys(keys) => keys.iter().map(|key| imported(&key.escrow)).collect(),
-        Action::Filing(Filing::ImportKeys(keys), _) => {
-            keys.iter().map(|(key, _)| imported(&key.escrow)).collect()
-        }
+        Action::ImportKeys(keys) => keys.iter().map(|(key, _)| imported(&key.escrow)).collect(),
         _ => Vec::new(),
     }
 }

@@ -5,6 +5,7 @@
 //! | `old` | decodes what releases up to 0.4.0 have stored into plain records |
 //! | `load` | makes today's rows of those |
 //! | `entries` | the log entries of those releases, which hold commands |
+//! | `commands` | makes today's commands of those |
 //! | `levels` | what the rows of their feature levels lack |
 //! | `replay` | reads a state and its log in today's format, for a backup or an old disk |
 //! | `directory` | converts a data directory, beside its old files |
@@ -14,6 +15,7 @@
 //! | `tests` | among them the bytes that releases have stored, which must keep decoding |
 
 pub mod agreement;
+mod commands;
 mod cut_over;
 mod directory;
 mod entries;
@@ -30,7 +32,7 @@ pub use self::cut_over::CutOver;
 pub use self::directory::{KeepTail, convert, is_earlier};
 pub use self::entries::OldEntry;
 pub use self::load::{cut_off_keys, decode_row, is_of_earlier_release, loaded, loaded_in_part};
-pub use self::old_log::comparable_upto;
+pub use self::old_log::{Comparable, comparable_upto};
 pub use self::replay::{Replay, converted, readable};
 
 async fn blocking<T: Send + 'static>(

@@ -33,7 +33,7 @@ use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::audit::expiry::AuditExpiry;
 use strongroom_domain::audit::journal::ReconciledEntry;
 use strongroom_domain::audit::notify::ReceiverRecord;
-use strongroom_domain::audit::{AuditRecord, AuditedDenial, Heads};
+use strongroom_domain::audit::{AuditRecord, Heads};
 use strongroom_domain::cluster::backup::BackupRecord;
 use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
@@ -42,7 +42,7 @@ use strongroom_domain::command::requests::{RequestRow, RequestSlot};
 use strongroom_domain::compliance::agent_record::AgentRecord;
 use strongroom_domain::compliance::exemption::{Exemption, ExemptionTally};
 use strongroom_domain::compliance::policy::CompliancePolicyRecord;
-use strongroom_domain::keys::sources::{ImportLog, IndexProgress, KeySources, SecretRecord};
+use strongroom_domain::keys::sources::{ImportLog, KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
 use strongroom_domain::machines::inventory::InventoryRecord;
 use strongroom_domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
@@ -60,12 +60,13 @@ use strongroom_store::rewritten::PutRow;
 use strongroom_store::view::View;
 use strongroom_values::ids::Timestamp;
 
-use crate::levels::ReleaseProgress;
+use crate::levels::{IndexProgress, ReleaseProgress};
 use crate::old;
 
 /// Releases after 0.2.0 kept their new tables in this one, each under its number. Under the number of an older table, they
 /// kept further fields of its rows.
 const HOST: u8 = 33;
+const AUDIT: u8 = 9;
 
 /// Whether an earlier release has stored `rows`, so that they must be [loaded] before anything can read them.
 pub fn is_of_earlier_release(rows: &dyn Rows) -> Result<bool, StateError> {
@@ -103,7 +104,8 @@ fn load(
     view.rewritten(scratch, |table, key, value, put| load_row(view, table, key, value, put), on_damage)
 }
 
-/// Decodes a single row that any release may have stored, without the fields that old ones kept in other rows.
+/// Decodes a single row that any release may have stored. An old one lacks what only [`loaded`] can add, such as the line
+/// of an audit record.
 pub fn decode_row<R: Row>(value: &[u8]) -> Result<R, FormatError> {
     if old::is_old(value) { old::decode(old::type_of(R::TABLE as u8)?, value) } else { record::decode(value) }
 }
@@ -111,6 +113,21 @@ pub fn decode_row<R: Row>(value: &[u8]) -> Result<R, FormatError> {
 /// Decodes a file with the keys of log entries that were cut off, which any release may have written.
 pub fn cut_off_keys(content: &[u8]) -> Result<Unapplied, FormatError> {
     if old::is_old(content) { old::decode("Unapplied", content) } else { record::decode(content) }
+}
+
+/// About the bytes that loading adds to the `old` rows for the lines of their audit records.
+pub(crate) fn bytes_of_lines(old: &dyn Tables) -> Result<u64, StateError> {
+    /// The names of a line's fields, its time and its two hashes.
+    const FRAME_BYTES: usize = 320;
+    const PAGE_ROWS: usize = 256;
+    let (mut bytes, mut after) = (0, None);
+    while let page = old.range(AUDIT, &[], after.as_deref(), PAGE_ROWS)?
+        && let Some(last) = page.last()
+    {
+        after = Some(decode_row::<AuditRecord>(last).map_err(unreadable(AUDIT))?.key());
+        bytes += page.iter().map(|record| (FRAME_BYTES + 2 * record.len()) as u64).sum::<u64>();
+    }
+    Ok(bytes)
 }
 
 #[derive(Default, Deserialize)]
@@ -137,6 +154,10 @@ pub(crate) fn load_row(
         Ok(decode::<Keyed<FurtherFields>>(HOST, "Hosted", &value)?.row)
     };
     match (table, key) {
+        (AUDIT, _) => {
+            let (denial, line) = (further()?.denial, old::audit::line(value).map_err(unreadable(table))?);
+            row.changed(|row| AuditRecord { denial, copied: Some(line), ..row })
+        }
         (10, _) => {
             let FurtherFields { denial, is_for_other_user, .. } = further()?;
             row.changed(|row| RequestRow { denial, is_for_other_user, ..row })
@@ -149,10 +170,9 @@ pub(crate) fn load_row(
             let overruled = further()?.denial;
             row.changed(|row| Approval { overruled, ..row })
         }
-        // The further fields of those three.
-        (HOST, [10 | 13 | 16, ..]) => Ok(()),
+        // The further fields of those four.
+        (HOST, [AUDIT | 10 | 13 | 16, ..]) => Ok(()),
         (HOST, [6, ..]) => row.same::<Keyed<KeyPast>>(),
-        (HOST, [9, ..]) => row.same::<Keyed<AuditedDenial>>(),
         (HOST, [36, ..]) => row.same::<Keyed<Namesakes>>(),
         (HOST, [38, ..]) => row.same::<Keyed<Usage>>(),
         (HOST, [39, ..]) => row.same::<Keyed<Disabled>>(),
@@ -180,7 +200,6 @@ pub(crate) fn load_row(
         (6, _) => row.same::<KeyRecord>(),
         (7, _) => row.same::<MachineKey>(),
         (8, _) => row.same::<UserMachine>(),
-        (9, _) => row.same::<AuditRecord>(),
         (11, _) => row.same::<RequestSlot>(),
         (12, _) => row.same::<DepartedNode>(),
         (14, _) => row.same::<PolicyRecord>(),
@@ -211,7 +230,7 @@ pub(crate) fn load_row(
         (40, _) => row.same::<PersonIndex>(),
         (41, _) => row.same::<AuditExpiry>(),
         (42, _) => row.same::<SecretRecord>(),
-        (43, _) => row.same::<IndexProgress>(),
+        (43, _) => row.changed(|row: IndexProgress| Keyed { key: IndexProgress::KEY.to_vec(), row }),
         (44, _) => row.same::<KeySources>(),
         (45, _) => row.same::<ImportLog>(),
         (46, _) => row.same::<OfflineRecipients>(),
@@ -259,7 +278,9 @@ impl OldRow<'_> {
 }
 
 fn decode<P: DeserializeOwned>(table: u8, name: &str, value: &[u8]) -> Result<P, StateError> {
-    old::decode(name, value).map_err(|error| {
-        StateError(format!("a record in the old table {table} cannot be read: {error}").into())
-    })
+    old::decode(name, value).map_err(unreadable(table))
+}
+
+fn unreadable(table: u8) -> impl FnOnce(FormatError) -> StateError {
+    move |error| StateError(format!("a record in the old table {table} cannot be read: {error}").into())
 }

@@ -6,7 +6,7 @@ use common::*;
 use futures_util::stream;
 use hyper_util::rt::TokioIo;
 use strongroom_config::Config;
-use strongroom_domain::access::credentials::source::RecordedSource;
+use strongroom_domain::access::credentials::source::{RecordedSource, Source};
 use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::server::{Server, ServerError, StopSignals, initialize};
@@ -142,7 +142,10 @@ async fn the_peer_port_accepts_only_members_that_speak_for_themselves() {
     member.read_index(ReadIndexRequest {}).await.expect("a member is answered");
     propose(&mut member, command_from(1)).await.expect("a member proposes for itself");
     assert_denied(propose(&mut member, command_from(2)).await, "in the name of node 2, which is not allowed");
-    let for_another = ForwardedChange { source_node: 2, ..ForwardedChange::default() };
+    let for_another = ForwardedChange {
+        source: format::record::encode(&Source::new(2, "")).into(),
+        ..ForwardedChange::default()
+    };
     assert_denied(member.change_membership(for_another).await, "in the name of node 2, which is not allowed");
     let status = propose(&mut member, vec![0xff; 8]).await.expect_err("no command");
     assert_eq!(status.code(), Code::InvalidArgument, "{status}");

@@ -6,7 +6,8 @@ use std::fs;
 use prost::Message as _;
 use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::access::changes::AccessAction;
-use strongroom_domain::access::credentials::source::{RecordedSource, Subject};
+use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::{Credential, Source, Subject};
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::command::{Action, Command};
 use strongroom_local_cluster::ClusterPlan;
@@ -16,6 +17,7 @@ use strongroom_protocol::proto::peer::RelayRequest;
 use strongroom_protocol::proto::peer::relay_request::Question;
 use strongroom_protocol::proto::peer::relay_response::Answer;
 use strongroom_store::format;
+use strongroom_store::format::record;
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{Identity, NodeId, RequestId, Role};
 use strongroom_values::secret::Secret;
@@ -132,27 +134,22 @@ async fn a_peer_gets_a_key_only_sealed_and_only_for_the_account_that_has_the_nam
     let user = |name| Identity::new(cluster.clone(), Role::SelfService, name).expect("a name");
     let source = |account| {
         let subject = Subject::new("https://login.corp.example", account).expect("a subject");
-        RecordedSource { node: 1, address: "192.0.2.7:4000".to_owned() }.with_subject(&subject)
+        Source::new(1, "192.0.2.7:4000").with(Credential::Account { subject, scope: Scope::ALL })
     };
     for (account, name, user_name) in
         [("owner", "corp/user1", r"CORP\user1"), ("other", "corp/user2", r"CORP\user2")]
     {
         let action = Action::Access(AccessAction::SignIn(user_name.parse().expect("a user"), Vec::new()));
         let (request, by) = (RequestId(Uuid::new_v4()), user(name));
-        let sign_in = Command {
-            request,
-            at: strongroom_node::service::now(),
-            by,
-            source: source(account).into(),
-            action,
-        };
+        let sign_in =
+            Command { request, at: strongroom_node::service::now(), by, source: source(account), action };
         peers::propose(&mut peer, format::record::encode(&sign_in)).await.expect("bound");
     }
     let mut ask = async |account| {
         let (request_id, key_id) = (Uuid::new_v4().to_string(), key(1).to_string());
         let asked = RecoverRequest { request_id, key_id, reason: "locked out".into(), ..Default::default() };
-        let (by, source_address) = (user("corp/user1").to_string(), source(account).address);
-        peer.relay(RelayRequest { by, source_address, question: Some(Question::Recover(asked)) }).await
+        let (by, source) = (user("corp/user1").to_string(), record::encode(&source(account)).into());
+        peer.relay(RelayRequest { by, source, question: Some(Question::Recover(asked)) }).await
     };
     for account in ["namesake", "other"] {
         assert_eq!(ask(account).await.expect_err(account).code(), tonic::Code::PermissionDenied);

@@ -129,8 +129,29 @@ class SecondRelease(Released):
         return started
 
 
+class WithNewFinding(SecondRelease):
+    """A device has enrolled as IMP-0, and has not proved its imported key. 5651a1f had no finding for that."""
+
+    def check_answers(self, changed):
+        findings, details = (
+            next(asked for asked in self.expected["answers"] if asked["command"].startswith(command))
+            for command in ("report findings", "report enterprise --details --at")
+        )
+        (row,) = (line["row"] for line in details["answer"] if line.get("row", {}).get("machine") == "IMP-0")
+        row["findings"] = ["C: key-not-proved"]
+        super().check_answers([*changed, findings["command"]])
+
+        now, error = self.ask(findings["profile"], *findings["command"].split())
+        new = [line for line in now or [] if line.get("row", {}).get("finding") == "key-not-proved"]
+        check("only IMP-0 has a new finding", [line["row"]["machine"] for line in new] == ["IMP-0"], error or new)
+        if new:
+            now[-1]["totals"]["rows"] -= 1
+            wrong = difference(findings["answer"], [line for line in now if line not in new])
+            check(findings["command"], not wrong, wrong)
+
+
 def main(program, archive):
-    with SecondRelease.unpacked(program, archive, "as stored") as released:
+    with WithNewFinding.unpacked(program, archive, "as stored") as released:
         released.check_without_nodes()
         released.check_files()
         if released.check_start():
@@ -138,9 +159,9 @@ def main(program, archive):
         if released.check_restore(released.path("cluster.backup.gz")):
             # A restore draws a new data key.
             released.check_contents(changed=["keyring status"])
-    with SecondRelease.unpacked(program, archive, "from the logs") as released:
+    with WithNewFinding.unpacked(program, archive, "from the logs") as released:
         released.check_replay()
-    with SecondRelease.unpacked(program, archive, "restored then") as released:
+    with WithNewFinding.unpacked(program, archive, "restored then") as released:
         released.check_restored_node()
 
 

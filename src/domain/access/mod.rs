@@ -39,6 +39,10 @@ pub(crate) mod updates;
 
 #[doc(inline)]
 pub use self::computer::Computer;
+pub use self::computer::expiry::SAME_REPORT_MS;
 pub use self::computer::facts::ComputerFacts;
+pub use self::computer::primary_user::{DAYS_OF_USE, SETTLED_DAYS};
 pub use self::decision::cause::{Cause, Problem};
 pub use self::records::machine_access::MachineAccess;
+pub use self::updates::agent::drives::is_locked;
+pub use self::updates::agent::sign_ins::accounts_in;

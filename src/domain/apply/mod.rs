@@ -1,5 +1,5 @@
 //! Applies commands to the state. The leader does this once, and the log carries the rows that have changed. Nothing
-//! here depends on anything but the state, the command and the place of its entry in the log.
+//! here depends on anything but the state, the command, the place of its entry in the log, and a [`Sealer`].
 //!
 //! A wrong command is answered with a [`Refusal`]. If a row cannot be read, the caller gets a [`StateError`].
 //!
@@ -21,7 +21,6 @@ pub mod unchecked;
 
 use std::sync::Arc;
 
-use strongroom_values::deposit::RowNotes;
 use strongroom_values::ids::{Identity, Invalid, LogPosition, RequestId, Role, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
@@ -45,7 +44,7 @@ use self::compliance::{agents, exemption};
 use self::keys::escrow::{self, Offer};
 pub use self::keys::escrow::{DISPUTED_MAX, SEALED_OVERHEAD_MAX_BYTES};
 pub use self::keys::escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
-pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest};
+pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest, with_new_sealing};
 use self::keys::{batch, escrow_many, reseal, rotation};
 pub use self::machines::changes::{ForeseenRow, ImportChanges};
 pub use self::machines::inventory::MACHINES_PER_ENTRY_MAX;
@@ -59,8 +58,8 @@ use crate::access::people::leavers::{Disabled, blocks_caller};
 use crate::access::records::denial::Denial;
 use crate::audit::{AuditEvent, AuditRecord, Heads};
 use crate::cluster::ClusterRecord;
-use crate::command::filing::{Filing, SealedCopy, SealingRequest};
 use crate::command::{Action, Answer, Command, Reply};
+use crate::keys::sealer::{NoSealer, Sealer};
 pub use crate::policy::reason::{REASON_MAX_BYTES, check_reason};
 use crate::policy::{Operation, allows, is_second};
 use crate::reports::lookup;
@@ -79,13 +78,19 @@ impl Command {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails or a row is missing. The caller must drop what this call wrote.
-    pub fn apply(&self, state: &mut dyn State, position: LogPosition) -> Result<Answer, StateError> {
+    pub fn apply(
+        &self,
+        state: &mut dyn State,
+        position: LogPosition,
+        sealer: &dyn Sealer,
+    ) -> Result<Answer, StateError> {
         // The commands of one entry share a cache, so that they decode the policy and the keyring only once.
         if state.cache().is_none() {
-            return self.apply(&mut Cached::new(state), position);
+            return self.apply(&mut Cached::new(state), position, sealer);
         }
         let mut pending_import_denial = None;
         let outcome = ApplyContext::begin(state, position, self).and_then(|(mut context, cluster)| {
+            context.sealer = sealer;
             let outcome = context.dispatch(cluster.as_deref());
             machines::changes::count(&mut context)?;
             control::users::audit(&mut context);
@@ -112,8 +117,7 @@ pub(crate) struct ApplyContext<'a> {
     at: Timestamp,
     heads: Heads,
     heads_before: Heads,
-    /// Secrets of keys that the command moves, which the proposing node has sealed again for their destinations.
-    sealings: &'a [SealedCopy],
+    sealer: &'a dyn Sealer,
     /// The import that the command is part of, or undoes.
     import: Option<RequestId>,
     batch: batch::BatchNotes,
@@ -178,7 +182,7 @@ impl<'a> ApplyContext<'a> {
             at: command.at.max(heads.last_stamp),
             heads_before: heads.clone(),
             heads,
-            sealings: &[],
+            sealer: &NoSealer,
             import: None,
             batch: batch::BatchNotes::default(),
             decided: salvage::Decided::default(),
@@ -208,14 +212,9 @@ impl<'a> ApplyContext<'a> {
             Action::RequestExemption(request) => exemption::apply(self, request),
             Action::DecideExemption(decide) => exemption::apply_decision(self, decide),
             Action::SetCompliancePolicy(set) => policy::apply_compliance(self, set),
-            Action::EscrowMany(escrows) => escrow_many::apply(self, escrows),
-            Action::ImportMachines(machines) => {
-                inventory::apply(self, machines.iter().map(|machine| (machine, RowNotes::default())))
-            }
+            Action::ImportMachines(machines) => inventory::apply(self, machines),
             Action::Salvage(keys) => salvage::apply(self, keys),
-            Action::ImportKeys(keys) => {
-                escrow_many::apply_imported(self, keys.iter().map(|key| (key, RowNotes::default())))
-            }
+            Action::ImportKeys(keys) => escrow_many::apply(self, keys),
             Action::Review(machines) => review::apply(self, machines),
             Action::SignOut(generation) => sign_out::apply(self, *generation),
             Action::NoteSignIn(note) => sign_in::apply(self, note),
@@ -237,10 +236,7 @@ impl<'a> ApplyContext<'a> {
             Action::LiftBlock(name) => denials::lift(self, name),
             Action::AskMany(asked) => control::many::ask(self, asked),
             Action::RevealMany(page) => control::many::show(self, page),
-            Action::JoinSources { links, facts, sealings } => {
-                self.sealings = sealings;
-                machines::sources::apply(self, links, facts)
-            }
+            Action::JoinSources { links, facts } => machines::sources::apply(self, links, facts),
             Action::ImportAccounts(accounts) => leavers::import(self, accounts),
             Action::StoreRevokingList(list, part) => revocation::apply_revoking(self, list, part),
             Action::Access(action) => match action {
@@ -252,27 +248,7 @@ impl<'a> ApplyContext<'a> {
                     people::release(self, name, *keeps_machines)
                 }
             },
-            Action::Filing(filing, sealings) => {
-                self.sealings = sealings;
-                self.dispatch_filing(filing)
-            }
-        }
-    }
-
-    fn dispatch_filing(&mut self, filing: &Filing) -> Result<Reply, ApplyError> {
-        match filing {
-            Filing::Escrow(escrow, state @ (KeyState::Active | KeyState::Pending)) => {
-                escrow::apply(self, &Offer::direct(escrow, *state))
-            }
-            Filing::Escrow(..) => Err(Invalid::new("state", "active or pending").into()),
-            Filing::ImportKeys(keys) => {
-                escrow_many::apply_imported(self, keys.iter().map(|(key, notes)| (key, *notes)))
-            }
-            Filing::ImportMachines(machines) => {
-                inventory::apply(self, machines.iter().map(|(machine, notes)| (machine, *notes)))
-            }
-            Filing::Correct(correction) => correction::apply(self, correction),
-            Filing::IndexSecrets => Ok(Reply::Reviewed),
+            Action::Correct(correction) => correction::apply(self, correction),
         }
     }
 
@@ -287,14 +263,21 @@ impl<'a> ApplyContext<'a> {
 
     /// Appends to the audit chain and returns the sequence of the new record.
     fn audit(&mut self, event: AuditEvent) -> u64 {
+        self.audit_denial(event, None)
+    }
+
+    /// As [`ApplyContext::audit`], with the rule behind a `denial`.
+    fn audit_denial(&mut self, event: AuditEvent, denial: Option<Denial>) -> u64 {
         let record = AuditRecord {
             sequence: self.heads.audit.sequence + 1,
             previous: self.heads.audit.hash,
             at: self.at,
             by: self.command.by.clone(),
-            source: self.command.source.for_audit(),
+            source: self.command.source.recorded(),
             position: self.position,
             event,
+            denial,
+            copied: None,
         };
         self.state.put_new(&record);
         self.decided.note(&record);
@@ -375,14 +358,14 @@ pub(crate) enum ApplyError {
     Refused(Refusal),
     /// Like `Refused`, with a typed reason that callers can match on.
     Denied(Denial),
-    /// The command moves keys, and can continue only after the node has sealed their secrets for the destinations.
-    Unsealed(Vec<SealingRequest>),
+    /// The command has moved as many keys as one log entry may. What it has done stays, and it is sent again.
+    Unfinished,
 }
 
 impl ApplyError {
     fn into_reply(self) -> Result<Reply, StateError> {
         match self {
-            Self::Unsealed(requests) => Ok(Reply::NeedsSealing(requests)),
+            Self::Unfinished => Ok(Reply::Unfinished),
             other => other.into_refusal().map(Reply::Refused),
         }
     }
@@ -393,7 +376,7 @@ impl ApplyError {
             Self::Failed(error) => Err(error),
             Self::Refused(refusal) => Ok(refusal),
             Self::Denied(denial) => Ok(denial.into()),
-            Self::Unsealed(_) => Ok(Refusal::Conflict("this command cannot move keys".to_owned())),
+            Self::Unfinished => Ok(Refusal::Conflict("this command cannot move keys".to_owned())),
         }
     }
 }

@@ -5,12 +5,10 @@
 //! which request to forget when its position in the ring is reused.
 
 use strongroom_values::digest::Canonical;
-use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
 use super::{ApplyContext, ApplyError};
 use crate::access::records::denial::Denial;
-use crate::command::filing::Filing;
 use crate::command::requests::{REQUESTS_MAX, RequestRow, RequestSlot};
 use crate::command::{Action, Command, Reply};
 use crate::state::rows::number_key;
@@ -113,14 +111,9 @@ fn digest(command: &Command) -> [u8; 32] {
     let canonical = Canonical::new(REQUEST_LABEL).text(&command.by.to_string());
     let canonical = match &command.action {
         Action::Initialize(initialize) => canonical.number(1).uuid(initialize.cluster.0),
-        Action::Escrow(escrow)
-        | Action::EscrowPending(escrow)
-        | Action::Filing(Filing::Escrow(escrow, _), _) => {
+        Action::Escrow(escrow) | Action::EscrowPending(escrow) => {
             let given = escrow.key_id_given.then_some(escrow.key_id);
-            let is_pending = matches!(
-                command.action,
-                Action::EscrowPending(_) | Action::Filing(Filing::Escrow(_, KeyState::Pending), _)
-            );
+            let is_pending = matches!(command.action, Action::EscrowPending(_));
             canonical
                 .number(if is_pending { 11 } else { 2 })
                 .optional_text(given)
@@ -176,15 +169,13 @@ fn digest(command: &Command) -> [u8; 32] {
             .optional_text(decide.decision.until().map(|until| until.0)),
         Action::SetCompliancePolicy(set) => canonical.number(34).text(&set.policy).number(set.replaces),
         // Not remembered as a whole: each escrow is, as a request of its own.
-        Action::EscrowMany(_) => canonical.number(23),
+        Action::ImportKeys(_) => canonical.number(23),
         // Not remembered: repeating it changes nothing.
         Action::ImportMachines(_) => canonical.number(24),
         // Not remembered: keys and changes that are already salvaged are recognised.
         Action::Salvage(_) | Action::HandedOverKeys(_) | Action::SalvageChanges { .. } => {
             canonical.number(25)
         }
-        // As `EscrowMany`.
-        Action::ImportKeys(_) => canonical.number(26),
         // Not remembered: repeating it changes nothing.
         Action::Review(_) => canonical.number(27),
         Action::SignOut(_) => canonical.number(28),
@@ -200,11 +191,9 @@ fn digest(command: &Command) -> [u8; 32] {
         Action::Backup(_) => canonical.number(35),
         // Not remembered: repeating the command performs the next step of the expiry.
         Action::ExpireAudit => canonical.number(37),
-        Action::Filing(Filing::Correct(correction), _) => {
+        Action::Correct(correction) => {
             canonical.number(40).text(&serde_json::to_string(correction).expect("names and ids, and no I/O"))
         }
-        // As `EscrowMany` and `ImportMachines`.
-        Action::Filing(..) => canonical.number(41),
         Action::ChangeRecipients(change, _) => {
             canonical.number(42).text(&serde_json::to_string(change).expect("texts, and no I/O"))
         }

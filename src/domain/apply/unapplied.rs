@@ -144,10 +144,10 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::command::filing::{Correction, Filing};
-    use crate::command::{Action, BatchedEscrow, Escrow};
+    use crate::command::correction::Correction;
+    use crate::command::{Action, Escrow};
     use crate::state::memory::Memory;
-    use crate::testing::{TestReplica, cut_off, escrow};
+    use crate::testing::{TestReplica, cut_off, escrow, imported, plain};
 
     /// The state in which `replica` is offered the key that another leader has stored for a command.
     fn offered(replica: &TestReplica, role: Role, action: Action) -> Option<KeyState> {
@@ -172,11 +172,11 @@ mod tests {
         for contested in [other_secret, other_machine] {
             assert_eq!(direct(&replica, contested), Some(KeyState::Disputed));
         }
-        let import = vec![BatchedEscrow { request: RequestId(Uuid::max()), escrow: escrow(2) }];
-        assert_eq!(offered(&replica, Role::Importer, Action::EscrowMany(import)), Some(KeyState::Disputed));
+        let import = plain([imported(RequestId(Uuid::max()), escrow(2))]);
+        assert_eq!(offered(&replica, Role::Importer, Action::ImportKeys(import)), Some(KeyState::Disputed));
 
         let moved = Correction::MoveKey { key_id: escrow(1).key_id, to: "PC-0003".parse().unwrap() };
-        replica.apply(Role::Officer, Action::Filing(Filing::Correct(moved), Vec::new()));
+        replica.apply(Role::Officer, Action::Correct(moved));
         assert_eq!(direct(&replica, escrow(1)), None, "it stays where it was moved");
     }
 

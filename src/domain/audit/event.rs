@@ -19,7 +19,8 @@ use crate::state::features::FeatureLevel;
 
 /// What an audit record is about.
 ///
-/// A record is hashed with the names of its event and its fields, so those never change.
+/// The line of a record is made from the names of its event and its fields. So from 0.5.0 on those never change, and a
+/// new field is left out of the line while it has its default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuditEvent {
     /// The cluster was initialised.

@@ -3,7 +3,7 @@
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 use serde_json::Value;
-use strongroom_trail::line::{Link, RECORD_TYPE};
+use strongroom_trail::line::{Link, RECORD_TYPE, link};
 use strongroom_trail::record::{self, Fields, RecordLine, Recorded, parse_hash};
 use strongroom_values::ids::{Invalid, LogPosition, RequestId};
 use strongroom_values::json;
@@ -37,22 +37,33 @@ impl record::Details for Details<'_> {
 impl AuditRecord {
     /// Its line, without the line end.
     pub fn line(&self) -> String {
-        fields_of(self).render()
+        self.copied.clone().unwrap_or_else(|| fields_of(self).render())
     }
 
     /// Its SHA-256 hash, which covers the hash of the record before it.
     pub fn hash(&self) -> [u8; 32] {
-        fields_of(self).true_hash()
+        match &self.copied {
+            Some(line) => link(line).map(|stated| stated.hash).unwrap_or_default(),
+            None => fields_of(self).true_hash(),
+        }
     }
 
     /// Its place in the chain.
     pub(crate) fn link(&self) -> Link {
-        Link { sequence: self.sequence, previous: self.previous, hash: self.hash(), genuine: true }
+        let genuine = self.copied.as_deref().is_none_or(|line| self.is_true_copy(line));
+        Link { sequence: self.sequence, previous: self.previous, hash: self.hash(), genuine }
+    }
+
+    /// Whether `line` is genuine, and says what the fields of this record say, as far as today's events can tell.
+    fn is_true_copy(&self, line: &str) -> bool {
+        let is_here = |stated: Link| (stated.sequence, stated.previous) == (self.sequence, self.previous);
+        link(line).is_ok_and(|stated| stated.genuine && is_here(stated))
+            && read(line).ok().is_none_or(|(said, _)| said.hash() == fields_of(self).true_hash())
     }
 }
 
 fn fields_of(record: &AuditRecord) -> RecordLine<Details<'_>> {
-    let AuditRecord { sequence, previous, at, by, source, position, event } = record;
+    let AuditRecord { sequence, previous, at, by, source, position, event, .. } = record;
     let facts = event.facts();
     let (event, details) = match event {
         AuditEvent::UsersImported { import, machines } => {
@@ -118,6 +129,8 @@ pub fn read(line: &str) -> Result<(AuditRecord, [u8; 32]), Invalid> {
         source,
         position: LogPosition { term: fields.term, index: fields.index },
         event,
+        denial: None,
+        copied: None,
     };
     Ok((record, parse_hash("hash", &fields.hash)?))
 }
@@ -148,7 +161,7 @@ fn event_of(name: &str, details: Fields) -> Option<AuditEvent> {
 }
 
 /// `NodeAdmitted` as `node-admitted`.
-fn kebab(name: &str) -> String {
+pub fn kebab(name: &str) -> String {
     let mut text = String::with_capacity(name.len() + 4);
     for c in name.chars() {
         if c.is_ascii_uppercase() && !text.is_empty() {
@@ -170,7 +183,6 @@ pub(crate) fn camel(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_trail::line::link;
     use strongroom_values::ids::Timestamp;
 
     use super::*;

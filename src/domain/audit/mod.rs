@@ -37,7 +37,7 @@ use strongroom_trail::{BrokenChain, ChainHead, StoredTrail};
 use strongroom_values::ids::Timestamp;
 
 pub use self::event::AuditEvent;
-pub use self::record::{AuditRecord, AuditedDenial};
+pub use self::record::AuditRecord;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
 

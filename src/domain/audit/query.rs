@@ -92,11 +92,21 @@ impl Filter {
     /// The record of an import lists hundreds of computers and users, and such records are most of a trail's bytes. So one is
     /// decoded only if it passes the other conditions, and its bytes contain the names that are asked for.
     fn pick(&self, rows: &dyn Rows, stored: &[u8]) -> Result<Option<AuditRecord>, StateError> {
-        if let Ok(AuditRecord { sequence, previous, at, by, source, position, event }) =
+        if let Ok(AuditRecord { sequence, previous, at, by, source, position, event, .. }) =
             record::decode_start::<AuditRecord<EventNumber>>(stored)
             && event == *IMPORT_NUMBER
         {
-            let head = AuditRecord { sequence, previous, at, by, source, position, event: EMPTY_IMPORT };
+            let head = AuditRecord {
+                sequence,
+                previous,
+                at,
+                by,
+                source,
+                position,
+                event: EMPTY_IMPORT,
+                denial: None,
+                copied: None,
+            };
             if !(self.admits(&head) && self.may_be_named_in(stored)) {
                 return Ok(None);
             }

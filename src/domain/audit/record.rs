@@ -5,14 +5,12 @@ use strongroom_trail::ChainHead;
 use strongroom_values::ids::{Identity, LogPosition, Timestamp};
 
 use super::AuditEvent;
-use super::kind::EventKind;
 use super::lookup::AUDIT_PAGE_MAX;
 use crate::access::credentials::source::RecordedSource;
 use crate::access::disclosure::DenialCause;
 use crate::access::records::denial::Denial;
-use crate::state::keyed::KeyedRow;
 use crate::state::rows::{number_key, row};
-use crate::state::{Rows, RowsExt as _, StateError, Table};
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// One link of the audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +30,13 @@ pub struct AuditRecord<E = AuditEvent> {
     pub position: LogPosition,
     /// What happened.
     pub event: E,
+    /// The rule that denied a reveal. The chain does not cover it, so it only restates what the event says.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub denial: Option<Denial>,
+    /// The line of a record that the upgrade has copied. It is what is exported and what the chain covers. The other
+    /// fields then only say what it means today, for filters and reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copied: Option<String>,
 }
 
 impl AuditRecord {
@@ -48,20 +53,11 @@ impl AuditRecord {
         ChainHead { sequence: self.sequence, hash: self.hash() }
     }
 
-    /// The cause, if this is a denied reveal.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn denial_cause(&self, rows: &dyn Rows) -> Result<Option<DenialCause>, StateError> {
-        if self.event.kind() != EventKind::KeysDenied {
-            return Ok(None);
+    /// The cause, if this is a denied reveal. A journal has only the text of its denials.
+    pub fn denial_cause(&self) -> Option<DenialCause> {
+        if let Some(denial) = self.denial {
+            return denial.cause();
         }
-        let denial = AuditedDenial::read(rows, &number_key(self.sequence))?.and_then(|fields| fields.denial);
-        Ok(denial.map_or_else(|| self.cause_in_text(), Denial::cause))
-    }
-
-    /// The cause of a denied reveal that was stored without its rule.
-    fn cause_in_text(&self) -> Option<DenialCause> {
         match &self.event {
             AuditEvent::Reveal { denied, .. } => DenialCause::of(denied.as_ref()?),
             AuditEvent::RevealReconciled { reveal, .. } => {
@@ -70,19 +66,6 @@ impl AuditRecord {
             _ => None,
         }
     }
-}
-
-/// Belongs to an [`AuditRecord`]. The chain does not cover it, so it only restates what the record says.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct AuditedDenial {
-    /// The rule that denied a reveal.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub denial: Option<Denial>,
-}
-
-impl KeyedRow for AuditedDenial {
-    const TABLE: Table = Table::AuditedDenial;
 }
 
 impl crate::state::Unscoped for AuditRecord {}

@@ -5,12 +5,11 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Identity, RequestId, Role, Timestamp};
 
-use super::filing::SealedCopy;
 use super::{Action, Reply};
 use crate::access::credentials::source::{Credential, Source};
 use crate::access::records::denial::Denial;
 
-/// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
+/// What a caller asks of the cluster. The leader decides it once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
     /// The id of the request, the same for every retry. All commands of one import have the same.
@@ -35,12 +34,6 @@ pub struct Answer {
 }
 
 impl Command {
-    /// This command with the sealings that apply has asked for.
-    #[must_use]
-    pub fn with_sealings(self, sealings: Vec<SealedCopy>) -> Self {
-        Self { action: self.action.with_sealings(sealings), ..self }
-    }
-
     /// Whether the caller may be a device that chose its own name, and the command does not say if it is. An enrolment
     /// and an invitation bring their own proof, and a sign-in is about no machine.
     pub fn lacks_credential(&self) -> bool {

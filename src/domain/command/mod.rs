@@ -1,13 +1,14 @@
 //! Commands: what callers and nodes ask of the replicated state. The answer is a [`Reply`].
 
 mod call;
-pub mod filing;
+pub mod correction;
 pub mod opened;
 mod reply;
 pub mod requests;
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::certificates::ListHeading;
+use strongroom_values::deposit::RowNotes;
 use strongroom_values::ids::{
     ClusterId, ClusterName, Identity, KeyId, LogPosition, MachineId, NodeId, RequestId, Role, Timestamp,
     UserName, VolumeId,
@@ -18,7 +19,7 @@ use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
 
 pub use self::call::{Answer, Command};
-use self::filing::{Filing, SealedCopy};
+use self::correction::Correction;
 pub use self::reply::{
     ApprovalAsked, EscrowAnswer, Escrowed, ImportOutcome, KeyConfirmed, Reply, Revealed, SalvageOutcome,
     UploadOutcome,
@@ -93,17 +94,15 @@ pub enum Action {
     DecideExemption(DecideExemption),
     /// Replace the policy of compliance.
     SetCompliancePolicy(SetPolicy),
-    /// Store many recovery keys, each judged as [`Action::Escrow`] is. At most
-    /// [`ESCROWS_PER_ENTRY_MAX`](crate::apply::ESCROWS_PER_ENTRY_MAX).
-    EscrowMany(Vec<BatchedEscrow>),
     /// Store what an importer knows of machines. At most
     /// [`MACHINES_PER_ENTRY_MAX`](crate::apply::MACHINES_PER_ENTRY_MAX).
-    ImportMachines(Vec<ImportedMachine>),
+    ImportMachines(Vec<(ImportedMachine, RowNotes)>),
     /// Store keys again that the cluster had lost. At most
     /// [`SALVAGED_PER_ENTRY_MAX`](strongroom_values::limits::SALVAGED_PER_ENTRY_MAX).
     Salvage(Vec<SalvagedKey>),
-    /// As [`Action::EscrowMany`], with what the source says beside the keys.
-    ImportKeys(Vec<ImportedKey>),
+    /// Store the keys of an import, each judged as [`Action::Escrow`] is. At most
+    /// [`ESCROWS_PER_ENTRY_MAX`](crate::apply::ESCROWS_PER_ENTRY_MAX).
+    ImportKeys(Vec<(ImportedKey, RowNotes)>),
     /// Join machines that are stored twice, or index their names. At most
     /// [`REVIEWED_PER_ENTRY_MAX`](crate::apply::REVIEWED_PER_ENTRY_MAX). An empty list says that all are
     /// done.
@@ -119,8 +118,8 @@ pub enum Action {
     Access(AccessAction),
     /// Delete some of the audit records that are older than the policy keeps them.
     ExpireAudit,
-    /// Import, correct or erase, with the sealings that apply has asked for.
-    Filing(Filing, Vec<SealedCopy>),
+    /// Correct or erase what is stored.
+    Correct(Correction),
     /// Add or remove offline recipients, with the next keyring once apply has asked for it.
     ChangeRecipients(RecipientChange, Option<KeyringRecord>),
     /// Invite a person or a node, register their keys, or revoke them.
@@ -164,10 +163,8 @@ pub enum Action {
         /// The rows that have such an id.
         links: Vec<SourceLink>,
         /// What they say about Entra's devices.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[serde(default)]
         facts: Vec<DeviceFact>,
-        /// The keys that move, sealed for their next machines.
-        sealings: Vec<SealedCopy>,
     },
     /// Link the names of people, and note whose accounts are disabled.
     ImportAccounts(Vec<ImportedAccount>),
@@ -185,15 +182,7 @@ impl Action {
                 | Self::Access(AccessAction::ImportPeople(_) | AccessAction::Label(_))
                 | Self::ConfirmKey(_)
                 | Self::Enrolment(EnrolmentAction::Enrol { .. } | EnrolmentAction::EnrolComputer { .. })
-                | Self::EscrowMany(_)
                 | Self::EscrowPending(_)
-                | Self::Filing(
-                    Filing::Escrow(..)
-                        | Filing::ImportKeys(_)
-                        | Filing::ImportMachines(_)
-                        | Filing::IndexSecrets,
-                    _
-                )
                 | Self::ImportKeys(_)
                 | Self::Invitation(InvitationAction::NoteAuthority(_))
                 | Self::ImportMachines(_)
@@ -230,7 +219,6 @@ impl Action {
             Self::RequestExemption(_) => "request-exemption",
             Self::DecideExemption(_) => "decide-exemption",
             Self::SetCompliancePolicy(_) => "set-compliance-policy",
-            Self::EscrowMany(_) => "escrow-many",
             Self::ImportMachines(_) => "import-machines",
             Self::Salvage(_) => "salvage",
             Self::ImportKeys(_) => "import-keys",
@@ -242,7 +230,7 @@ impl Action {
             Self::Backup(_) => "backup",
             Self::Access(_) => "access",
             Self::ExpireAudit => "expire-audit",
-            Self::Filing(..) => "filing",
+            Self::Correct(_) => "correct",
             Self::ChangeRecipients(..) => "change-recipients",
             Self::Invitation(_) => "invitation",
             Self::StoreList(..) => "store-list",
@@ -340,20 +328,10 @@ impl Escrow {
     }
 }
 
-/// One of many recovery keys to store.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BatchedEscrow {
-    /// The id of this escrow, the same for every retry in whatever batch: a contradiction leaves one audit
-    /// record.
-    pub request: RequestId,
-    /// The key.
-    pub escrow: Escrow,
-}
-
 /// One of many recovery keys from another system.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportedKey {
-    /// As in [`BatchedEscrow`].
+    /// The id of this escrow, the same for every retry in whatever batch: a contradiction leaves one audit record.
     pub request: RequestId,
     /// The key.
     pub escrow: Escrow,
@@ -361,13 +339,6 @@ pub struct ImportedKey {
     pub domain: String,
     /// When the key was made, if the source says so.
     pub made_at: Option<Timestamp>,
-}
-
-impl From<ImportedKey> for BatchedEscrow {
-    /// The form for releases that know no domain and no time of making.
-    fn from(key: ImportedKey) -> Self {
-        Self { request: key.request, escrow: key.escrow }
-    }
 }
 
 /// A machine to join with another, or whose names are missing in the index.

@@ -6,7 +6,6 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 use strongroom_values::sealed::Fingerprint;
 
-use super::filing::SealingRequest;
 use crate::access::disclosure::RepeatLimit;
 use crate::cluster::ResealRecord;
 use crate::machines::reported::Merged;
@@ -101,8 +100,6 @@ pub enum Reply {
     Repeatable(Revealed, RepeatLimit),
     /// The next expired audit records are deleted, if there were any.
     AuditExpired,
-    /// The command continues once it comes with these keys sealed for their next places.
-    NeedsSealing(Vec<SealingRequest>),
     /// The correction has taken effect, now or since an earlier entry.
     Corrected,
     /// The offline recipients are changed, or the request for one is noted, now or since an earlier entry.
@@ -163,8 +160,8 @@ pub enum EscrowAnswer {
     },
     /// As [`Reply::Refused`]. The other escrows are not affected.
     Refused(Refusal),
-    /// As [`Reply::NeedsSealing`]. Empty if the command has asked for as many as it may: then it asks next time.
-    NeedsSealing(Vec<SealingRequest>),
+    /// As [`Reply::Unfinished`]: the caller sends this one again.
+    Unfinished,
     /// Nothing was changed: the row may mean a rename, and comes again at the end of its import.
     Deferred,
 }
@@ -208,8 +205,6 @@ pub struct Escrowed {
     pub position: LogPosition,
     /// Whether it was stored before this command.
     pub already_escrowed: bool,
-    /// Always `None`, because there is always a free place. The field keeps the layout of stored replies.
-    pub keys_left: Option<usize>,
 }
 
 /// A reveal that is on record.

@@ -5,12 +5,14 @@
 //! |---|---|
 //! | [`rotation`] | how a device replaces a key, and which keys of a machine are current |
 //! | [`sources`] | the imports that named a key, and the keys that share a secret |
+//! | [`sealer`] | how a rule seals a key for another id, machine or volume |
 //! | [`prefix`] | the first digits of a key id, as a recovery screen shows them |
 //! | [`lookup`] | reads the rows |
 
 pub mod lookup;
 pub mod prefix;
 pub mod rotation;
+pub mod sealer;
 pub mod sources;
 
 use serde::{Deserialize, Serialize};

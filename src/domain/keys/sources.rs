@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, VolumeId};
 use strongroom_values::sealed::Fingerprint;
 
-use crate::state::rows::{ONLY_ROW, row};
+use crate::state::rows::row;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most copies of a secret that a reveal marks at once. A further one is marked when it is next sent.
@@ -12,7 +12,7 @@ pub const COPIES_MAX: usize = 1_024;
 /// Most imports that are remembered of a fact. A key has this many claims that overrule, and as many others.
 pub const CLAIMS_MAX: usize = 4;
 /// The id for imports that were not recorded, or are no longer remembered. Nobody knows whether they are undone.
-pub(crate) const UNRECORDED: RequestId = RequestId(uuid::Uuid::nil());
+pub const UNRECORDED: RequestId = RequestId(uuid::Uuid::nil());
 
 /// The keys that have one secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,13 +25,6 @@ pub struct SecretRecord {
     pub seen_at: Option<Timestamp>,
     /// Ids that it had before a purge or a correction. Salvage does not store it under these again.
     pub former_ids: Vec<KeyId>,
-}
-
-/// How far an old release had come in building the index of secrets. The upgrade finishes the index, and deletes this row.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IndexProgress {
-    /// The last key that is in it.
-    pub after: KeyId,
 }
 
 /// The imports that named a key, and its relation to other secrets that came with the same id.
@@ -212,6 +205,5 @@ fn ruling_of<'a>(mut claims: impl Iterator<Item = &'a KeyClaim> + Clone) -> Opti
 }
 
 row!(ImportLog, Import, |import| import.id.row_key());
-row!(IndexProgress, IndexProgress, |_| ONLY_ROW.to_vec());
 row!(KeySources, KeySources, |sources| sources.key_id.row_key());
 row!(SecretRecord, Secret, |secret| secret.fingerprint.0.to_vec());

@@ -254,7 +254,7 @@ impl Policy {
     }
 
     pub(crate) fn check_group_name(field: &str, name: &str) -> Result<(), Invalid> {
-        if patterns::is_released(name) {
+        if patterns::is_group_name(name) {
             return Ok(());
         }
         let expected = format!(

@@ -212,8 +212,8 @@ pub(super) fn check(field: &str, pattern: &str) -> Result<(), Invalid> {
     Err(Invalid::new(field, expected))
 }
 
-/// Whether releases before 0.2.0 accept `pattern`.
-pub(super) fn is_released(pattern: &str) -> bool {
+/// Whether `pattern` can be the name of a group.
+pub(super) fn is_group_name(pattern: &str) -> bool {
     (1..=PATTERN_MAX_BYTES).contains(&pattern.len())
         && pattern.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-*?".contains(&b))
 }

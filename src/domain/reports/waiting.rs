@@ -128,7 +128,17 @@ mod tests {
         let (by, source) =
             (identity(Role::Helpdesk, "desk1"), RecordedSource { node: 1, address: String::new() });
         let (at, position) = (Timestamp(0), LogPosition::default());
-        rows.put(&AuditRecord { sequence, previous: [0; 32], at, by, source, position, event });
+        rows.put(&AuditRecord {
+            sequence,
+            previous: [0; 32],
+            at,
+            by,
+            source,
+            position,
+            event,
+            denial: None,
+            copied: None,
+        });
         rows.put(&Heads { audit: ChainHead { sequence, hash: [0; 32] }, ..Heads::default() });
     }
 

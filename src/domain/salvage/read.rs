@@ -421,7 +421,7 @@ fn journal_entry(record: AuditRecord) -> Option<JournalEntry> {
     let hash = record.hash();
     let (half, _) = hash.split_first_chunk::<16>()?;
     let id = uuid::Builder::from_custom_bytes(*half).into_uuid();
-    let AuditRecord { sequence, previous, at, by, source, position, event } = record;
+    let AuditRecord { sequence, previous, at, by, source, position, event, .. } = record;
     let reveal = match event {
         AuditEvent::RevealReconciled { reveal, .. } => *reveal,
         AuditEvent::Reveal { key_id, machine, user, reason, denied } => DegradedReveal {

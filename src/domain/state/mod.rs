@@ -200,7 +200,7 @@ pub enum Table {
     OlderKey = 31,
     /// Key id (16 bytes): what the source of an imported key says about it.
     KeyOrigin = 32,
-    /// One row: says that machines of older releases were migrated.
+    /// One row: says that no computer is stored twice.
     Review = 33,
     /// Person: the generation of their sessions of the portal.
     SessionGeneration = 34,
@@ -222,8 +222,6 @@ pub enum Table {
     AuditExpiry = 41,
     /// Fingerprint (32 bytes): the keys that have this secret.
     Secret = 42,
-    /// One row: how far the keys of older releases are in [`Table::Secret`].
-    IndexProgress = 43,
     /// Key id (16 bytes): the imports that named a key, and its rivals.
     KeySources = 44,
     /// Id (16 bytes): imports.
@@ -254,8 +252,6 @@ pub enum Table {
     Namesakes = 132,
     /// As [`Table::Person`]: people whose accounts are disabled.
     Disabled = 133,
-    /// As [`Table::Audit`]: the rule behind a denial.
-    AuditedDenial = 134,
     /// Digest of a subject: when the cluster last decided about it.
     Decision = 140,
     /// One row: how much old nodes have handed over.
@@ -295,7 +291,6 @@ impl Table {
     fn dependent(self) -> Option<Self> {
         match self {
             Self::Access => Some(Self::Usage),
-            Self::Audit => Some(Self::AuditedDenial),
             Self::Device => Some(Self::Namesakes),
             Self::Key => Some(Self::KeyPast),
             Self::Person => Some(Self::Disabled),

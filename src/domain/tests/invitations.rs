@@ -13,7 +13,7 @@ use crate::access::credentials::source::Credential;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::cluster::KeyringRecord;
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
-use crate::command::filing::{Correction, Filing};
+use crate::command::correction::Correction;
 use crate::command::{Action, AdmitNode, BackupAction, Command, RemoveNode, Reply};
 use crate::state::RowsExt as _;
 use crate::testing::{TestReplica, command, day, escrow, identity, keyring, node, reveal};
@@ -270,10 +270,7 @@ fn the_revocation_of_a_stolen_node_ends_the_profiles_that_it_has_invited() {
 fn the_profile_of_a_leaver_does_not_pass_to_the_next_holder_of_the_name() {
     let (mut cluster, name) = (Cluster::new(), || r"corp\ada".parse().unwrap());
     let release = Action::Access(AccessAction::ReleasePerson { name: name(), keeps_machines: false });
-    let forget = Action::Filing(
-        Filing::Correct(Correction::Forget { name: name(), machines: Vec::new() }),
-        Vec::new(),
-    );
+    let forget = Action::Correct(Correction::Forget { name: name(), machines: Vec::new() });
     for (number, action) in [(1, release), (3, forget)] {
         for number in [number, number + 1] {
             cluster.invite(officer("ann"), number, person("CORP/Ada", &[Role::SelfService])).unwrap();

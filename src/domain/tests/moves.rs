@@ -6,14 +6,14 @@ use crate::audit::AuditRecord;
 use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::command::{Action, AdmitNode, Command, NodePlace, RemoveNode, Reply};
 use crate::reports::lookup;
-use crate::testing::{TestReplica, command, keyring, node, reveal};
+use crate::testing::{SameBytes, TestReplica, command, keyring, node, reveal};
 
 impl TestReplica {
     fn move_node(&mut self, request: u128, role: Role, node: NodeId, peer_address: &str) -> Reply {
         let [peer_address, api_address, zone] = [peer_address, "new:7420", "east"].map(str::to_owned);
         let action = Action::MoveNode(NodePlace { node, peer_address, api_address, zone });
         let command = Command { action, ..command(900 + request, role, reveal()) };
-        command.apply(&mut self.state, LogPosition::default()).unwrap().reply
+        command.apply(&mut self.state, LogPosition::default(), &SameBytes).unwrap().reply
     }
 }
 

@@ -15,7 +15,7 @@ use strongroom_upgrade::{comparable_upto, decode_row};
 /// The node's [`HasMore`](strongroom_store::replaced::HasMore).
 pub(super) fn has_more(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
     let upto = comparable_upto(old, new, upto)?;
-    Ok(has_more_keys(old, new, upto)? || has_more_changes(old, new, upto)?)
+    Ok(has_more_keys(old, new, upto.keys)? || has_more_changes(old, new, upto.records)?)
 }
 
 /// Whether `old` has a key of an entry up to `upto` that `new` lacks, or holds with another secret.
@@ -40,14 +40,14 @@ fn has_more_changes(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Re
     let last = decode_row::<Heads>(&heads).map_or(0, |heads| heads.audit.sequence);
     for sequence in (1..=last).rev() {
         let (table, key) = (Table::Audit as u8, number_key(sequence));
+        let Some(record) = old.get(table, &key)? else { break };
+        let Ok(record) = decode_row::<AuditRecord>(&record) else { continue };
         // Each record covers those before it.
-        let Some(record) = old
-            .get(table, &key)?
-            .filter(|record| new.get(table, &key).ok().flatten().as_ref() != Some(record))
-        else {
+        let kept = new.get(table, &key).ok().flatten().and_then(|kept| decode_row::<AuditRecord>(&kept).ok());
+        if kept.is_some_and(|kept| kept.hash() == record.hash()) {
             break;
-        };
-        let Ok(AuditRecord { position, event, .. }) = decode_row(&record) else { continue };
+        }
+        let AuditRecord { position, event, .. } = record;
         if position.index <= upto && (is_ending(&event) || event.kind() == EventKind::Enrolment) {
             return Ok(true);
         }

@@ -5,7 +5,6 @@ use crate::raft::leader::PROPOSE_TIMEOUT;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt};
-use strongroom_domain::access::credentials::source::RecordedSource;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::MemberProgress;
 use strongroom_protocol::proto::peer::peer_service_server::PeerService;
@@ -170,13 +169,13 @@ impl PeerService for Service {
     ) -> Result<Response<Self::ChangeMembershipStream>, Status> {
         let caller = self.authorize_member(&request)?;
         let request = request.into_inner();
-        check_source(&caller, request.source_node)?;
+        let source = wire::source(&request.source).map_err(ServiceError::from)?;
+        check_source(&caller, source.node)?;
         if self.node.leader() != Some(self.node.options().id) {
             return Err(NodeError::NotLeader(self.node.leader()).into());
         }
         let change =
             wire::membership_change(&request.change.unwrap_or_default()).map_err(ServiceError::from)?;
-        let source = RecordedSource { node: request.source_node, address: request.source_address }.parsed();
         let caller = Caller::checked(request.by.parse().map_err(ServiceError::from)?, source);
         Ok(streamed(self.change_membership_here(change, caller)))
     }

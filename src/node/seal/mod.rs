@@ -40,7 +40,7 @@ pub use keyring_format::KEYRING_FORMAT_VERSION;
 pub use node_key::{NodeKey, offline_identity};
 pub use offline_identity::{OfflineIdentity, Opener};
 pub use recipient::{is_recipient, missing_plugins, offline_recipient, plugin_of};
-pub use resealed::{Resealed, context_of};
+pub use resealed::context_of;
 pub use sealed::{Part, SealContext};
 pub use token::Token;
 

@@ -1,7 +1,7 @@
 //! Escrowed keys: checking that one opens, and sealing it under the current data key.
 
-use strongroom_domain::command::filing::KeyPlace;
 use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::sealer::{KeyPlace, Resealed};
 use strongroom_values::ids::{KeyId, MachineId};
 use strongroom_values::sealed::Sealed;
 use strongroom_values::secret::Secret;
@@ -9,15 +9,6 @@ use strongroom_values::secret::Secret;
 use super::error::SealError;
 use super::keyring::Keyring;
 use super::sealed::{Part, SealContext};
-
-/// An escrowed key, sealed again.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Resealed {
-    /// The secret.
-    pub sealed: Sealed,
-    /// The package, if there is one.
-    pub sealed_package: Option<Sealed>,
-}
 
 /// The context of a part of an escrowed key.
 pub fn context_of(key: &KeyRecord, part: Part) -> SealContext<'_> {

@@ -119,7 +119,7 @@ impl Service {
             let escrow = seal(&keyring, &deposit, &machine, None)?;
             let action = if deposit.pending { Action::EscrowPending(escrow) } else { Action::Escrow(escrow) };
             let command = caller.command(request, action);
-            let committed = self.commit_to_end(command, Some(deadline)).await?;
+            let committed = self.commit_to_end(&command, Some(deadline)).await?;
             let Reply::OldDataKey { current } = committed.reply else { return Ok(committed) };
             let position = committed.position;
             self.node.options().metrics.sealed_again.inc();

@@ -7,7 +7,6 @@ use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::access::records::life::RetiredBy;
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
-use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, ImportOutcome, Reply};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -77,8 +76,8 @@ impl Service {
         for (place, id) in places.into_iter().zip(ids) {
             machines[place].machine = id;
         }
-        let filing = Filing::ImportMachines(machines.into_iter().zip(notes).collect());
-        let command = caller.import_command(Action::Filing(filing, Vec::new()));
+        let action = Action::ImportMachines(machines.into_iter().zip(notes).collect());
+        let command = caller.import_command(action);
         let Committed { position, reply, denial } = self.commit(&command).await?;
         let outcomes = match reply {
             Reply::MachinesImported(outcomes) if outcomes.len() == count => outcomes,

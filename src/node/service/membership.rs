@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use strongroom_protocol::proto::{MemberProgress, MembershipChange, peer};
+use strongroom_store::format::record;
 use strongroom_values::ids::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -113,8 +114,7 @@ impl Service {
         let request = peer::ForwardedChange {
             change: Some(change.clone()),
             by: caller.identity.to_string(),
-            source_node: caller.source.node,
-            source_address: caller.source.recorded().address,
+            source: record::encode(&caller.source).into(),
         };
         let asked = client.change_membership(request).await;
         let mut steps = match asked {

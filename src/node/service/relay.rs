@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::access::credentials::source::RecordedSource;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::apply::SOURCE_ADDRESS_MAX_BYTES;
 use strongroom_domain::cluster::KeyringRecord;
@@ -35,7 +35,7 @@ use tokio::time::{Instant, timeout};
 
 use super::authz::Caller;
 use super::recovery::{Hop, SealedKey};
-use super::{ErrorKind, Service, ServiceError, error};
+use super::{ErrorKind, Service, ServiceError, error, wire};
 use crate::raft::NodeError;
 
 /// Longest wait for the other nodes to say how much they have applied.
@@ -132,9 +132,9 @@ impl Service {
     }
 
     async fn relay(&self, node: NodeId, caller: &Caller, question: Question) -> Option<Answer> {
-        let (by, source_address) = (caller.identity.to_string(), caller.source.recorded().address);
+        let (by, source) = (caller.identity.to_string(), record::encode(&caller.source).into());
         let (request, mut client) =
-            (RelayRequest { by, source_address, question: Some(question) }, self.node.member_client(node)?);
+            (RelayRequest { by, source, question: Some(question) }, self.node.member_client(node)?);
         match timeout(RELAY_TIMEOUT, client.relay(request)).await.ok()? {
             Ok(response) => response.into_inner().answer,
             Err(status) => {
@@ -172,10 +172,10 @@ impl Service {
     /// An error says that this node takes none; a refusal of the request itself is an answer.
     pub(crate) async fn answer_relayed(&self, request: RelayRequest) -> Result<RelayResponse, ServiceError> {
         self.check_serves()?;
-        let RelayRequest { by, source_address, question } = request;
+        let RelayRequest { by, source, question } = request;
         let identity: Identity = by.parse()?;
         // The source is this node: a journal entry names the node that decided.
-        let source = RecordedSource { node: self.node.options().id, address: source_address }.parsed();
+        let source = Source { node: self.node.options().id, ..wire::source(&source)? };
         // The audit trail would never take a journal entry of such a caller.
         if identity.cluster != self.tls.identity().cluster || source.address.len() > SOURCE_ADDRESS_MAX_BYTES
         {

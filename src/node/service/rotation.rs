@@ -1,6 +1,7 @@
 //! Key rotation on a device: which keys the device must replace, and its confirmation that it uses a new one.
 
 use strongroom_domain::command::{Action, Command, ConfirmKey, Reply};
+use strongroom_domain::keys::sealer::NoSealer;
 use strongroom_domain::keys::{KeyRecord, rotation};
 use strongroom_domain::machines::reported::contact::is_contact_due;
 use strongroom_domain::machines::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
@@ -199,7 +200,7 @@ fn may_be_repeated(view: &View, key_id: KeyId, at: Timestamp) -> Result<bool, St
 fn rehearse(view: View, command: &Command) -> Result<Option<Committed>, StateError> {
     let (position, audited) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
     let mut copy = Transaction::over(view);
-    let answer = command.apply(&mut copy, position)?;
+    let answer = command.apply(&mut copy, position, &NoSealer)?;
     let is_repeated =
         matches!(answer.reply, Reply::KeyConfirmed(_)) && lookup::heads(&copy)?.audit == audited;
     Ok(is_repeated.then_some((position, answer).into()))

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::apply::{NODE_ADDRESS_MAX_BYTES, check_reason};
 use strongroom_domain::cluster::{KeyringRecord, ResealRecord};
 use strongroom_domain::command::Reveal;
@@ -9,6 +10,7 @@ use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup::{self, FoundKey, Query};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto;
+use strongroom_store::format::record;
 use strongroom_values::deposit::{Deposit, ImportedDeposit, Renaming, RowNotes};
 use strongroom_values::ids::{Invalid, LOCAL_DOMAIN, MachineId, RequestId, Timestamp, UserName};
 use strongroom_values::limits::{TEXT_MAX_BYTES, check_text};
@@ -19,6 +21,11 @@ use uuid::Uuid;
 
 use crate::raft;
 use crate::raft::membership::{Change, ChangeKind, Replacement};
+
+/// The source of a request that another node passes on.
+pub fn source(encoded: &[u8]) -> Result<Source, Invalid> {
+    record::decode(encoded).map_err(|error| Invalid::new("source", error.to_string()))
+}
 
 /// The key of an escrow request, its secret in canonical form, and the id that all retries of the request
 /// share.

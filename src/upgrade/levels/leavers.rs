@@ -15,6 +15,7 @@ use strongroom_domain::state::rows::{ONLY_ROW, number_key};
 use strongroom_domain::state::{RowsExt as _, State, StateError};
 use strongroom_values::ids::{LogPosition, MachineId, Timestamp};
 
+use super::computers::infer_erased_row;
 use super::released_names::{LaterUndos, ReleaseProgress};
 
 const PAGE_MACHINES: usize = 128;
@@ -92,7 +93,7 @@ fn migrate_machine(
     let Some(machine) = lookup::machine(state, &access.machine)? else { return Ok(()) };
     edit_computer(state, (at, position), &machine, |rows, computer| {
         let (users, since) = (computer.users().len(), releases::recorded_since(rows)?);
-        let has_erased_row = computer.infer_erased_row(rows, at)?;
+        let has_erased_row = infer_erased_row(computer, rows, at)?;
         let had_former_user = computer.catch_up_on_retirement(at);
         let had_leaver =
             computer.end_overlooked_leavers(rows, |_, _, released_at| released_at <= since, at)?;

@@ -5,12 +5,13 @@
 //! | `secrets` | builds the index of secrets, which levels up to 11 lack |
 //! | `replies` | limits the repetition of reveals that levels up to 11 have remembered |
 //! | `requests` | queues the requests that awaited a second officer up to level 12 |
+//! | `computers` | derives the assignments and sign-ins that levels up to 12 lack |
 //! | `leavers` | stores the releases of names of level 12, and ends the assignments that should not have come back |
 //! | `released_names` | tells which of those releases were a leaver's |
 //!
-//! Two conversions remain in the domain. It derives the assignments of a computer from older rows when it reads that
-//! computer, and the leader joins computers that were stored under two names, because that needs the keyring.
+//! Computers that were stored under two names are left to the leader, which joins such computers in any case.
 
+mod computers;
 mod leavers;
 mod released_names;
 mod replies;
@@ -27,6 +28,7 @@ use strongroom_store::StoreError;
 use strongroom_values::ids::{LogPosition, Timestamp};
 
 pub(crate) use self::released_names::ReleaseProgress;
+pub(crate) use self::secrets::IndexProgress;
 
 /// The level that finds computers by names with spaces.
 const NAMES_WITH_SPACES: FeatureLevel = FeatureLevel(8);
@@ -68,6 +70,7 @@ pub fn raise_level(state: &mut dyn State, at: Timestamp, position: LogPosition) 
         requests::queue(state, at)?;
     }
     set_level(state, before, at)?;
+    computers::convert(state)?;
     Ok(leavers::migrate(state, before == OF_0_2, (at, position))?)
 }
 

@@ -39,7 +39,8 @@ fn shape_of(name: &str) -> Shape {
         "u8" => Shape::Byte,
         "Vec" => Shape::List(shape_of(inner(path.len())).into()),
         "Added" => Shape::Choice(Vec::new()),
-        "OldCommand" => Shape::Named("Command".to_owned()),
+        "Logged" => Shape::Named("Command".to_owned()),
+        "Replaced" => Shape::Named("Action".to_owned()),
         "Written" => shape_of("Vec<(u8, Vec<u8>, Vec<u8>)>"),
         name => Shape::Named(name.to_owned()),
     }

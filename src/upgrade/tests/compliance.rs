@@ -1,10 +1,9 @@
 //! Golden vectors of compliance: what was once written must keep decoding, from the first tagged release on.
 
-use super::logged;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::command::{
-    Action, Command, Contact, DecideExemption, ImportOutcome, Reply, RequestExemption, SetPolicy,
+    Action, Contact, DecideExemption, ImportOutcome, Reply, RequestExemption, SetPolicy,
 };
 use strongroom_domain::compliance::exemption::ExemptionTally;
 use strongroom_domain::compliance::{
@@ -19,6 +18,7 @@ use strongroom_domain::machines::reported::{
     Code, ComplianceChange, ComplianceRecord, DeviceError, DevicePolicy, HistoryIndex, LastContact,
     LastReport, MachineReport, Moment, ReportTime, VolumeReport,
 };
+use strongroom_domain::testing::plain;
 use strongroom_values::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
 use strongroom_values::inventory::{Description, ImportedMachine};
 use strongroom_values::refusal::Refusal;
@@ -28,7 +28,7 @@ use strongroom_values::words::{
 };
 use uuid::Uuid;
 
-use super::{check, encode, typed};
+use super::{check, encode};
 
 /// The variants and tables with vectors in this file.
 pub(super) const PINNED: [&str; 18] = [
@@ -52,8 +52,8 @@ pub(super) const PINNED: [&str; 18] = [
     "SetCompliancePolicy",
 ];
 
-fn command(action: Action) -> super::OldCommand {
-    logged(&Command { by: "spiffe://acme/importer/imp".parse().unwrap(), ..typed(action) })
+fn command(action: Action) -> super::Logged {
+    super::Logged { by: "spiffe://acme/importer/imp".parse().unwrap(), ..super::command(action) }
 }
 
 fn officer() -> Identity {
@@ -131,7 +131,10 @@ fn commands_of_compliance_keep_decoding() {
         let name = format!("command decide-exemption {}", decision.as_str());
         check(&name, &command(Action::DecideExemption(decide)));
     }
-    check("command import-machines", &command(Action::ImportMachines(vec![imported()])));
+    assert_eq!(
+        super::commands::action_of("command import-machines"),
+        Action::ImportMachines(plain([imported()]))
+    );
     let set = SetPolicy { policy: "{}".to_owned(), replaces: 3 };
     check("command set-compliance-policy", &command(Action::SetCompliancePolicy(set)));
 }

@@ -1,11 +1,13 @@
 //! Golden vectors of corrections, imports and the sources of keys.
 
+use crate::commands::Filing;
+use crate::levels::IndexProgress;
+use crate::old::testing::decode_vector;
 use strongroom_domain::access::records::life::RetiredBy;
 use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::command::filing::{Correction, Filing, SealedCopy, SealingRequest};
-use strongroom_domain::keys::sources::{
-    ImportLog, IndexProgress, KeyClaim, KeySources, SecretRecord, Withdrawal,
-};
+use strongroom_domain::command::ImportedKey;
+use strongroom_domain::command::correction::Correction;
+use strongroom_domain::keys::sources::{ImportLog, KeyClaim, KeySources, SecretRecord, Withdrawal};
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::ids::UserName;
 use strongroom_values::inventory::{Description, ImportedMachine};
@@ -14,8 +16,8 @@ use super::*;
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]
-pub(super) const PINNED: [&str; 21] = [
-    "Filing", "NeedsSealing", "Corrected", "Deferred", "Secret", "IndexProgress", "KeySources",
+pub(super) const PINNED: [&str; 19] = [
+    "Correct", "ImportKeys", "Corrected", "Secret", "KeySources",
     "Import", "ImportBegun", "ImportUndone", "UsersRestored", "KeyStateChanged", "KeyMoved", "MachineRenamed",
     "MachineRetired", "MachineLost", "MachineReactivated", "RotationRequested", "PurgeRequested", "MachinePurged",
     "PersonForgotten",
@@ -31,7 +33,7 @@ fn other() -> MachineId {
 }
 
 #[test]
-fn commands_and_their_replies_keep_decoding() {
+fn commands_keep_decoding() {
     let (key_id, reason) = (key_id(), || "why".to_owned());
     let corrections = [
         Correction::Rename { machine: machine(), to: other() },
@@ -59,39 +61,17 @@ fn commands_and_their_replies_keep_decoding() {
     let listed =
         ImportedMachine { machine: machine(), description: Description::default(), users: vec![user()] };
     let others = [
-        Filing::Escrow(escrow(), KeyState::Pending),
-        Filing::ImportKeys(vec![(imported, notes(Renaming::Now))]),
-        Filing::ImportMachines(vec![
+        Action::EscrowPending(escrow()),
+        Action::ImportKeys(vec![(imported, notes(Renaming::Now))]),
+        Action::ImportMachines(vec![
             (listed.clone(), notes(Renaming::Later)),
             (listed, notes(Renaming::Never)),
         ]),
-        Filing::IndexSecrets,
     ];
-    check("filings", &corrections.map(Filing::Correct).into_iter().chain(others).collect::<Vec<_>>());
-    let Escrow { machine, volume, kind, sealed, sealed_package, fingerprint, .. } = escrow();
-    let (state, escrowed_at, escrowed_by, position) =
-        (KeyState::Disputed, Timestamp(2), asked_by(), position());
-    let key = KeyRecord {
-        id: key_id,
-        machine,
-        volume,
-        kind,
-        sealed,
-        sealed_package,
-        fingerprint,
-        state,
-        escrowed_at,
-        escrowed_by,
-        position,
-    };
-    let resealed = ResealedKey { key_id, was: [3; 32], sealed: key.sealed.clone(), sealed_package: None };
-    check(
-        "filing action",
-        &Action::Filing(Filing::IndexSecrets, vec![SealedCopy { key: resealed, to: key.place() }]),
-    );
-    let answers = vec![EscrowAnswer::NeedsSealing(Vec::new()), EscrowAnswer::Deferred];
-    let asked = Reply::NeedsSealing(vec![SealingRequest { to: key.place(), key }]);
-    check("filing replies", &vec![asked, Reply::Corrected, Reply::EscrowedMany(answers)]);
+    // The last one is a step of an old migration.
+    let expected = corrections.map(Action::Correct).into_iter().chain(others).map(Some).chain([None]);
+    let filings: Vec<Filing> = decode_vector(&super::stored("filings").unwrap());
+    assert_eq!(Vec::from_iter(filings.into_iter().map(Filing::action)), Vec::from_iter(expected));
 }
 
 #[test]

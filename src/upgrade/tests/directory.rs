@@ -7,7 +7,7 @@ use std::sync::Arc;
 use strongroom_domain::access::credentials::source::Credential;
 use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::{Action, BatchedEscrow, Command};
+use strongroom_domain::command::{Action, Command};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::testing::{command, escrow, initialize};
 use strongroom_replication::storage::{Keeper, Storage, StorageOptions};
@@ -23,6 +23,7 @@ use uuid::Uuid;
 
 use super::old_record;
 use crate::agreement::{Round, Standing};
+use crate::commands::{BatchedEscrow, Replaced};
 use crate::{CutOver, OldEntry, convert, is_earlier};
 
 const VOTE: StoredVote = StoredVote { term: 2, committed: true, node: 3 };
@@ -178,7 +179,11 @@ fn a_key_in_a_command_is_disputed_if_an_import_or_an_enrolled_device_has_sent_it
     let import = vec![BatchedEscrow { request: RequestId(Uuid::max()), escrow: escrow(2) }];
     let source = direct.source.clone().with(Credential::Device(DeviceId(Uuid::max())));
     let of_device = Command { source, ..command(3, Role::Agent, Action::Escrow(escrow(3))) };
-    let record = old_record(&[&direct, &command(2, Role::Importer, Action::EscrowMany(import)), &of_device]);
+    let record = super::framed([
+        super::old_bytes(&direct, &direct.action),
+        super::old_bytes(&direct, Replaced::EscrowMany(import)),
+        super::old_bytes(&of_device, &of_device.action),
+    ]);
     let mut found = Unapplied::default();
     OldEntry::of(at(7), &record).unwrap().collect(&mut found);
     let states = Vec::from_iter(found.keys.iter().map(|found| found.key.state));

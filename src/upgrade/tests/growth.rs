@@ -6,7 +6,7 @@ use strongroom_domain::access::credentials::source::{Credential, Subject};
 use strongroom_domain::access::matching::sources::SourceLink;
 use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::access::records::usage::{Account, Installation, LockedKey, OfficerAssignment, Usage};
-use strongroom_domain::audit::{AuditEvent, AuditedDenial};
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::command::{Action, NodePlace};
 use strongroom_domain::compliance::agent::{AgentReport, HardwareTest, SecureBootBinding};
 use strongroom_domain::compliance::agent_record::{AgentRecord, Doubt, OtherReport, Recovery, RecoveryCause};
@@ -14,7 +14,7 @@ use strongroom_domain::salvage::{
     Change, Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange,
 };
 use strongroom_domain::state::keyed::{Keyed, KeyedRow};
-use strongroom_values::ids::{DeviceId, Role};
+use strongroom_values::ids::DeviceId;
 
 use serde::Deserialize;
 use strongroom_rows::TablesMut as _;
@@ -30,7 +30,7 @@ pub(super) const PINNED: &[&str] = &[
     "RequestDecided", "UsersImported", "BlockLifted", "AccountSwitched", "ClusterUpgraded", "MoveNode",
     "HandedOverKeys", "SalvageChanges", "ReportAgent", "RequireApproval", "Escalate", "LiftBlock", "AskMany",
     "RevealMany", "JoinSources", "ImportAccounts", "StoreRevokingList", "Usage", "KeyPast", "Namesakes",
-    "Disabled", "AuditedDenial", "Decision", "HandedOver", "LastEnding", "LastErasure", "Agent", "Control",
+    "Disabled", "Decision", "HandedOver", "LastEnding", "LastErasure", "Agent", "Control",
     "UserChanges", "SecondPerson", "Listed", "FormerLinks", "Wave", "AwaitedPast", "ImportChanges",
     "DirectoryRun", "FormerHolder", "Upgrade",
 ];
@@ -47,7 +47,7 @@ fn credentials_keep_decoding() {
     ] {
         let mut command = typed(Action::SignOut(1));
         command.source.credential = credential;
-        assert_eq!(entries::decode(&stored(name).unwrap()).unwrap(), command, "{name}");
+        assert_eq!(OldCommand::decode(&stored(name).unwrap()).unwrap().unwrap().command, command, "{name}");
     }
 }
 
@@ -70,7 +70,7 @@ fn the_facts_about_devices_keep_decoding() {
         |tie| DeviceFact::Listed(machine(), Listing { device, users: vec![Uuid::max()], seen_at: at, tie });
     let mut facts = Vec::from([Tie::Namesake, Tie::Own, Tie::Serial].map(listed));
     facts.push(DeviceFact::Key(key_id(), device));
-    let action: Action = Action::JoinSources { links: Vec::new(), facts, sealings: Vec::new() };
+    let action: Action = Action::JoinSources { links: Vec::new(), facts };
     let devices = vec![Stated { fact: device, imports: vec![RequestId(Uuid::max())], waits_since: at }];
     let mut written = Written(Vec::new());
     strongroom_domain::access::records::key_past::KeyPast { devices, ..Default::default() }
@@ -83,19 +83,11 @@ fn the_sources_and_the_counts_of_imports_keep_decoding() {
     let label = strongroom_domain::access::records::labels::MachineLabel::read(machine(), "a", "b", "SN-1");
     let links =
         vec![SourceLink { source: "host-fleet-7".parse().unwrap(), label, key: None, is_apart: false }];
-    let action: Action = Action::JoinSources { links, facts: Vec::new(), sealings: Vec::new() };
+    let action: Action = Action::JoinSources { links, facts: Vec::new() };
     let mut written = Written(Vec::new());
     strongroom_domain::apply::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
         .put_into(&mut written, &[1]);
     check("sources and counts", &(action, written));
-}
-
-#[test]
-fn denials_and_added_rows_keep_decoding() {
-    let denial = Some(Denial::WrongUser(Role::Helpdesk));
-    let mut written = Written(Vec::new());
-    AuditedDenial { denial }.put_into(&mut written, &[1]);
-    check("added rows", &written);
 }
 
 #[test]

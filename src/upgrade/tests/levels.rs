@@ -140,6 +140,13 @@ impl Case {
     }
 }
 
+/// The rows of a computer that 0.4.0 has stored only with its first change, and has derived at each read until then.
+fn is_derived(case: &Case, (table, key): &(u8, Vec<u8>)) -> bool {
+    let machine = key.rsplit(|byte| *byte == 0).next().unwrap().to_vec();
+    [Table::Access, Table::Usage, Table::UserMachine].map(|table| table as u8).contains(table)
+        && !case.by_0_4.0.contains_key(&(Table::Usage as u8, machine))
+}
+
 fn is_of_trail(table: u8) -> bool {
     [Table::Audit as u8, Table::Heads as u8].contains(&table)
 }
@@ -164,13 +171,9 @@ fn the_rows_become_those_that_0_4_0_has_made() {
         }
         // 0.4.0 has audited the users that it removed, and this row points at such a record.
         [&mut raised, &mut expected].into_iter().for_each(|rows| LastEnding::delete(rows, ONLY_ROW));
-        let differing = Vec::from_iter(
-            raised
-                .0
-                .keys()
-                .chain(expected.0.keys())
-                .filter(|key| !is_of_trail(key.0) && raised.0.get(key) != expected.0.get(key)),
-        );
+        let differing = Vec::from_iter(raised.0.keys().chain(expected.0.keys()).filter(|key| {
+            !is_of_trail(key.0) && !is_derived(&case, key) && raised.0.get(key) != expected.0.get(key)
+        }));
         assert!(differing.is_empty(), "{}: {differing:?}", case.name);
     }
 }
@@ -202,14 +205,20 @@ fn the_audit_trail_stays_as_it_is_and_a_second_raise_changes_nothing() {
 }
 
 #[test]
-fn the_rows_of_level_14_change_only_in_their_level() {
+fn the_rows_of_level_14_change_only_in_their_level_and_in_what_was_derived() {
     for case in Case::all().into_iter().filter(|case| case.level.0 >= 12) {
         let mut rows = case.by_0_4.clone();
         raise_level(&mut rows, Timestamp(u64::MAX), case.position).unwrap();
         let old: FeatureLevelRecord = case.by_0_4.required(ONLY_ROW).unwrap();
         assert_eq!(rows.required::<FeatureLevelRecord>(ONLY_ROW).unwrap().raised_at, old.raised_at);
         rows.put(&old);
-        assert_eq!(rows, case.by_0_4, "{}", case.name);
+        let differing = Vec::from_iter(
+            rows.0
+                .keys()
+                .chain(case.by_0_4.0.keys())
+                .filter(|key| !is_derived(&case, key) && rows.0.get(key) != case.by_0_4.0.get(key)),
+        );
+        assert!(differing.is_empty(), "{}: {differing:?}", case.name);
     }
 }
 

@@ -3,6 +3,8 @@
 
 mod access;
 mod agreement;
+mod audit;
+mod commands;
 mod compliance;
 mod corrections;
 mod directory;
@@ -19,8 +21,8 @@ mod tail;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use strongroom_domain::access::approvals::reveal::{Approval, DecideApproval, UsedApproval};
 use strongroom_domain::access::credentials::enrolment::{
     DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope,
@@ -36,9 +38,9 @@ use strongroom_domain::cluster::backup::{BackupPoint, BackupRecord, DrillOutcome
 use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
 use strongroom_domain::command::requests::{RequestRow, RequestSlot};
 use strongroom_domain::command::{
-    Action, AdmitNode, ApprovalAsked, BackupAction, BatchedEscrow, Command, ConfirmKey, Escrow, EscrowAnswer,
-    Escrowed, ImportedKey, Initialize, KeyConfirmed, RecoverCluster, RemoveNode, Reply, Reseal, ResealedKey,
-    Reveal, Revealed, ReviewedMachine, SalvageOutcome, SalvagedKey, SetPolicy, UploadOutcome,
+    Action, AdmitNode, ApprovalAsked, BackupAction, Command, ConfirmKey, Escrow, EscrowAnswer, Escrowed,
+    Initialize, KeyConfirmed, RecoverCluster, RemoveNode, Reply, Reseal, ResealedKey, Reveal, Revealed,
+    ReviewedMachine, SalvageOutcome, SalvagedKey, SetPolicy, UploadOutcome,
 };
 use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
 use strongroom_domain::machines::reported::Merged;
@@ -63,7 +65,7 @@ use strongroom_store::applied::Applied;
 use strongroom_store::digest::{Digest, DigestValue};
 use strongroom_store::format::{FormatError, Payload, VERSION, decode, encode, record};
 
-use crate::entries::{self, OldCommand};
+use crate::commands::OldCommand;
 use crate::{OldEntry, old};
 
 /// `name: hex`, one a line.
@@ -117,19 +119,39 @@ fn sealed() -> Sealed {
     Sealed { key_version: 2, nonce: [7; 12], ciphertext: vec![0xc0, 0xff, 0xee] }
 }
 
-fn command(action: Action) -> OldCommand {
-    logged(&typed(action))
+/// A command as a log up to level 12 has it.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Logged<A = Action> {
+    request: RequestId,
+    at: Timestamp,
+    by: Identity,
+    source: RecordedSource,
+    action: (Option<()>, A),
 }
 
-/// `command` as a log up to level 12 has it, with its credential as text.
-fn logged(command: &Command) -> OldCommand {
-    let Command { request, at, by, source, action } = command.clone();
-    OldCommand { request, at, by, source: source.recorded(), action: (None, action) }
+fn command(action: Action) -> Logged {
+    logged(&typed(action.clone()), action)
+}
+
+/// `command` with this `action`. A device is named in the text of its address.
+fn logged<A>(command: &Command, action: A) -> Logged<A> {
+    let Command { request, at, by, source, .. } = command.clone();
+    let device = source.device().map(|device| format!(" device={device}")).unwrap_or_default();
+    let source = RecordedSource { node: source.node, address: source.address + &device };
+    Logged { request, at, by, source, action: (None, action) }
+}
+
+fn old_bytes(command: &Command, action: impl Serialize) -> Vec<u8> {
+    old::testing::encode("Command", &logged(command, action))
 }
 
 /// A log record with these commands, as releases up to 0.4.0 wrote it.
 fn old_record(commands: &[&Command]) -> Vec<u8> {
-    let encoded = commands.iter().map(|command| old::testing::encode("Command", &logged(command)));
+    framed(commands.iter().map(|command| old_bytes(command, &command.action)))
+}
+
+fn framed(encoded: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
+    let encoded = encoded.into_iter();
     let framed = encoded.flat_map(|bytes| [(bytes.len() as u32).to_le_bytes().to_vec(), bytes].concat());
     [1, 1].into_iter().chain(framed).collect()
 }
@@ -363,14 +385,7 @@ fn commands_keep_decoding() {
         Action::DropDataKeys(keyring()),
         Action::EscrowPending(escrow()),
         Action::ConfirmKey(ConfirmKey { machine: machine(), key_id }),
-        Action::EscrowMany(vec![BatchedEscrow { request: approval, escrow: escrow() }]),
         Action::Salvage(vec![salvaged_key()]),
-        Action::ImportKeys(vec![ImportedKey {
-            request: approval,
-            escrow: escrow(),
-            domain: "corp.example".to_owned(),
-            made_at: Some(Timestamp(7)),
-        }]),
         Action::SignOut(7),
         Action::Backup(BackupAction::Export),
         Action::Enrolment(EnrolmentAction::RevokeDevice { machine: machine() }),
@@ -573,6 +588,8 @@ fn audit_record(event: AuditEvent) -> AuditRecord {
         source: RecordedSource { node: 1, address: String::new() },
         position: position(),
         event,
+        denial: None,
+        copied: None,
     }
 }
 
@@ -764,7 +781,6 @@ fn remembered_replies_keep_decoding() {
         at: Timestamp(4),
         position: position(),
         already_escrowed: true,
-        keys_left: None,
     };
     let revealed = Revealed { key_id, audit_sequence: 13, at: Timestamp(9), position: position() };
     let asked = ApprovalAsked { approval: RequestId(Uuid::from_u128(0x12)), expires_at: Timestamp(9) };
@@ -867,7 +883,7 @@ fn log_records_keep_decoding_without_touching_what_they_carry() {
 fn what_must_be_refused_is_refused_for_its_reason() {
     let mut seen = 0;
     for (expected, bytes) in lines(REFUSED) {
-        let kind = match entries::decode(&bytes).unwrap_err() {
+        let kind = match OldCommand::decode(&bytes).unwrap_err() {
             FormatError::Malformed(_) => "malformed",
             FormatError::Newer { .. } => "newer",
             FormatError::Oversize => "oversize",
@@ -885,6 +901,6 @@ fn what_must_be_refused_is_refused_for_its_reason() {
 fn every_prefix_of_a_command_is_refused() {
     let bytes = old::testing::encode("Command", &command(Action::Escrow(escrow())));
     for length in 0..bytes.len() {
-        assert!(entries::decode(&bytes[..length]).is_err(), "{length} bytes");
+        assert!(OldCommand::decode(&bytes[..length]).is_err(), "{length} bytes");
     }
 }

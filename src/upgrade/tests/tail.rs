@@ -1,21 +1,27 @@
 //! The commands of an old log are executed by today's rules.
 
+use serde::Serialize;
+use strongroom_domain::access::approvals::many::RevealMany;
 use strongroom_domain::access::credentials::source::Credential;
+use strongroom_domain::access::disclosure::tallies::RevealTally;
+use strongroom_domain::apply::sealed_digest;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::filing::{Correction, Filing};
-use strongroom_domain::command::{Action, Command, Escrow, Reply, Reveal};
+use strongroom_domain::command::correction::Correction;
+use strongroom_domain::command::{Action, Command, Escrow, Reply, ResealedKey, Reveal};
+use strongroom_domain::keys::sealer::KeyPlace;
 use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing::{apply, command, escrow, identity, initialize, machine, reveal};
-use strongroom_values::ids::{DeviceId, LogPosition, Role};
+use strongroom_values::ids::{DeviceId, LogPosition, MachineId, RequestId, Role};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 
 use super::levels::RawRows;
-use super::old_record;
+use super::{framed, old_bytes};
 use crate::OldEntry;
+use crate::commands::{Filing, Replaced, SealedCopy, Sealings};
 
 struct Tail {
     rows: RawRows,
@@ -41,8 +47,24 @@ impl Tail {
     }
 
     fn execute(&mut self, command: &Command) {
+        self.execute_as(command, &command.action);
+    }
+
+    /// Executes a `correction` with the `sealings` that it has asked for.
+    fn correct(&mut self, officer: &str, correction: Correction, sealings: Vec<SealedCopy>) {
+        let command = command(0xc0, Role::Officer, Action::Correct(correction.clone()));
+        let command = Command {
+            by: identity(Role::Officer, officer),
+            request: RequestId::of_import(officer),
+            ..command
+        };
+        self.execute_as(&command, Replaced::Filing(Filing::Correct(correction), Sealings(sealings)));
+    }
+
+    fn execute_as(&mut self, command: &Command, action: impl Serialize) {
         self.index += 1;
-        let (position, record) = (LogPosition { term: 1, index: self.index }, old_record(&[command]));
+        let (position, record) =
+            (LogPosition { term: 1, index: self.index }, framed([old_bytes(command, action)]));
         OldEntry::of(position, &record).unwrap().execute(&mut self.rows, &mut self.level).unwrap();
     }
 
@@ -184,9 +206,44 @@ fn a_key_that_no_release_would_accept_is_not_stored_and_replaces_none() {
 fn a_purge_that_todays_rules_refuse_deletes_nothing() {
     let mut tail = Tail::new();
     for officer in ["olga", "otto"] {
-        let purge = Action::Filing(Filing::Correct(Correction::Purge { machine: machine() }), Vec::new());
-        let by = identity(Role::Officer, officer);
-        tail.execute(&Command { by, ..command(tail.index.into(), Role::Officer, purge) });
+        tail.correct(officer, Correction::Purge { machine: machine() }, Vec::new());
     }
     assert_eq!(tail.state_of(1), Some(KeyState::Active));
+}
+
+#[test]
+fn a_key_moves_with_the_sealing_that_the_old_node_has_sent_in_its_second_round() {
+    let mut tail = Tail::new();
+    let (key, to) = (tail.key(1).unwrap(), "PC-0002".parse::<MachineId>().unwrap());
+    let rename = Correction::Rename { machine: machine(), to: to.clone() };
+    tail.correct("olga", rename.clone(), Vec::new());
+    assert_eq!(tail.key(1).as_ref(), Some(&key));
+
+    let sealed = Sealed { nonce: [9; 12], ..key.sealed.clone() };
+    let resealed = ResealedKey {
+        key_id: key.id,
+        was: sealed_digest(&key),
+        sealed: sealed.clone(),
+        sealed_package: None,
+    };
+    let place = KeyPlace { machine: to.clone(), ..key.place() };
+    tail.correct("olga", rename, vec![SealedCopy { key: resealed, to: place }]);
+    assert_eq!(tail.key(1), Some(KeyRecord { machine: to, sealed, ..key }));
+}
+
+#[test]
+fn each_key_of_a_refused_bulk_recovery_is_recorded_as_shown_once() {
+    let mut tail = Tail::new();
+    tail.run(Role::Importer, Action::Escrow(escrow(2)));
+    let keys = vec![escrow(1).key_id, escrow(2).key_id];
+    let page = RevealMany { request: RequestId::of_import("unknown"), keys: keys.clone() };
+    let asked = tail.run(Role::HelpdeskAdvanced, Action::RevealMany(page));
+    tail.execute(&asked);
+    let shown = tail.rows.all::<AuditRecord>().into_iter().filter_map(|record| match record.event {
+        AuditEvent::Reveal { key_id, denied: None, .. } => Some(key_id),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(shown), keys);
+    assert_eq!(tail.rows.all::<RevealTally>(), []);
+    assert_eq!([1, 2].map(|key| tail.state_of(key)), [Some(KeyState::Disclosed); 2]);
 }

@@ -12,6 +12,7 @@ use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::command::{Answer, Command};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::testing::SameBytes;
 use strongroom_replication::storage::Storage;
 use strongroom_replication::storage::log_store::{log_id, position};
 use strongroom_replication::types::{LogId, Vote};
@@ -150,7 +151,8 @@ impl Ledger {
                     return self
                         .fail(format!("node {node} applies {}, which nobody decided there", entry.log_id));
                 };
-                let expected = command.apply(&mut self.reference, at).expect("memory does not fail");
+                let expected =
+                    command.apply(&mut self.reference, at, &SameBytes).expect("memory does not fail");
                 if *told != expected {
                     self.parted(format!(
                         "the leader answers {told:?} to {}, by a replay it is {expected:?}",

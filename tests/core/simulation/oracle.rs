@@ -65,7 +65,7 @@ impl Oracle {
             // The answer was on its way when that happened.
             return Ok(());
         }
-        let told = Escrowed { already_escrowed: false, keys_left: None, ..escrowed.clone() };
+        let told = Escrowed { already_escrowed: false, ..escrowed.clone() };
         let known = self.kept.entry(told.key_id).or_insert_with(|| told.clone());
         if *known == told { Ok(()) } else { Err(format!("told {told:?}, and before that {known:?}")) }
     }

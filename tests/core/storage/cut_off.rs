@@ -3,7 +3,7 @@
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::Action;
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateExt as _;
 use strongroom_node::disk::cut_off::{CutOff, FILES_MAX};
@@ -65,7 +65,7 @@ async fn an_ending_that_is_cut_off_is_saved_unless_it_would_be_refused() {
     node.escrow(0, 1).await;
     let last = node.storage.log.state().unwrap().last.unwrap();
     let key = lookup::key(&node.storage.state_store.view().unwrap(), sample::key_id(0)).unwrap().unwrap();
-    let correct = |correction| Action::Filing(Filing::Correct(correction), Vec::new());
+    let correct = |correction| Action::Correct(correction);
     let (machine, reason) = (key.machine, String::new());
     let entries = [
         (Role::Helpdesk, correct(Correction::Retire { machine: machine.clone(), reason: reason.clone() })),

@@ -34,7 +34,7 @@ impl MachineAccess {
 
     /// Whether a report of `device` can end `assignment`. Only a trusted device can end the assignments of another,
     /// unverified device: of two devices that claim a name, the first caller may be the stranger.
-    pub(crate) fn may_end_assignment(&self, device: Option<DeviceId>, assignment: &Assignment) -> bool {
+    pub fn may_end_assignment(&self, device: Option<DeviceId>, assignment: &Assignment) -> bool {
         assignment.source == AssignedBy::Device(device)
             || self.is_trusted(device)
             || (self.is_authoritative(device) && self.is_authoritative(assignment.source.device()))
@@ -49,7 +49,8 @@ impl MachineAccess {
         self.trust_level(device) == TrustLevel::Rejected
     }
 
-    pub(crate) fn has_proved(&self, device: Option<DeviceId>, key: KeyId) -> bool {
+    /// Whether `device` has sent the secret of `key`.
+    pub fn has_proved(&self, device: Option<DeviceId>, key: KeyId) -> bool {
         device.and_then(|id| self.device(id)).is_some_and(|device| device.proved.contains(&key))
     }
 
@@ -74,7 +75,7 @@ impl MachineAccess {
     }
 
     /// Whether a key of `device` is withheld.
-    pub(crate) fn has_withheld_keys(&self, device: Option<DeviceId>) -> bool {
+    pub fn has_withheld_keys(&self, device: Option<DeviceId>) -> bool {
         self.withheld.iter().any(|key| self.has_proved(device, *key))
     }
 

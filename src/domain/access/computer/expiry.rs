@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use strongroom_values::ids::Timestamp;
+use strongroom_values::limits::USERS_MAX;
 use strongroom_values::tally::DAY_MS;
 
 use super::Computer;
@@ -15,6 +16,10 @@ use super::primary_user::DriveUse;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::usage::Installation;
 use crate::policy::document::LAPSE_DAYS_DEFAULT;
+
+/// The users of one report get timestamps a millisecond apart, to keep their order. Users within this span count as
+/// seen together.
+pub const SAME_REPORT_MS: u64 = USERS_MAX as u64;
 
 /// When and why an assignment will end, unless something changes before then.
 type End = (Timestamp, EndCause);
@@ -44,7 +49,7 @@ impl Computer {
         self.end_due(at, |computer, assignment| {
             let (due, cause) =
                 assignment.source.is_import().then(|| computer.end_of_import(assignment))??;
-            Some((due.max(computer.kept_by_level_12(assignment)?), cause))
+            Some((due.max(computer.earliest_end_of_import(assignment)?), cause))
         });
     }
 
@@ -54,7 +59,7 @@ impl Computer {
         let ends = Vec::from_iter(
             self.assignments.iter().map(|assignment| assignment.end.or_else(|| due(assignment))),
         );
-        self.released.assignments.iter_mut().zip(ends).for_each(|(assignment, end)| assignment.end = end);
+        self.row.assignments.iter_mut().zip(ends).for_each(|(assignment, end)| assignment.end = end);
     }
 
     /// `false` unless `assignment` is from a sign-in whose [end](Self::end_of_sign_in) can be at or before `at`.
@@ -100,6 +105,21 @@ impl Computer {
             .map(|other| self.replaced_since(other.device));
         let last = ends.collect::<Option<Vec<_>>>()?.into_iter().max()?;
         Some((after(last, self.rules.lapse_days), EndCause::NewVolume))
+    }
+
+    /// Nothing is known of who used the computer before it was [observed](crate::access::records::usage::Usage::observed_since). So a user who was
+    /// imported by then stays until somebody else signs in (`None`), and for at least `lapse_days`.
+    fn earliest_end_of_import(&self, assignment: &Assignment) -> Option<Timestamp> {
+        if assignment.rights_from >= self.usage.observed_since {
+            return Some(Timestamp(0));
+        }
+        let named_at = assignment.last.min(self.usage.observed_since);
+        let is_later = |other: &&Assignment| {
+            matches!(other.source, AssignedBy::Device(device) if self.is_authoritative(device))
+                && other.last.0 > named_at.0.saturating_add(SAME_REPORT_MS)
+        };
+        let next = self.assignments.iter().filter(is_later).map(|other| other.first).min()?;
+        Some(after(named_at, self.rules.lapse_days).max(next))
     }
 
     fn end_of_import(&self, assignment: &Assignment) -> Option<End> {

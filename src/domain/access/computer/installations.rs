@@ -33,12 +33,13 @@ impl Computer {
         matches!(self.trust_level(device), TrustLevel::Proved | TrustLevel::Accepted)
     }
 
-    pub(crate) fn is_fleet(&self, id: DeviceId) -> bool {
+    /// Whether `id` is a fleet key, which many computers share.
+    pub fn is_fleet(&self, id: DeviceId) -> bool {
         self.device(id).is_some_and(KnownDevice::is_fleet)
     }
 
     /// When `device` first called under this name; 0 for `None` or an unknown device.
-    pub(crate) fn first_check_in_at(&self, device: Option<DeviceId>) -> Timestamp {
+    pub fn first_check_in_at(&self, device: Option<DeviceId>) -> Timestamp {
         device.and_then(|id| self.device(id)).map(|listed| listed.first_seen).unwrap_or_default()
     }
 

@@ -20,7 +20,7 @@ const CLONE_DAYS: u64 = 30;
 
 impl Computer {
     /// The installations that have sent the secret of `key`, and are not rejected.
-    pub(crate) fn senders(&self, key: KeyId) -> impl Iterator<Item = &Installation> {
+    pub fn senders(&self, key: KeyId) -> impl Iterator<Item = &Installation> {
         let installations = self.usage.installations.iter();
         installations.filter(move |installation| {
             self.has_proved(installation.device, key) && !self.is_rejected(installation.device)
@@ -66,7 +66,7 @@ impl Computer {
         if has_certificate && !self.is_trusted(device) {
             return self.has_proved_import(device, keys);
         }
-        self.released.outranks_imports(device, keys)
+        self.row.outranks_imports(device, keys)
     }
 
     /// Whether only a salvage has said that `key` belongs to this computer. A salvage does not know which import's

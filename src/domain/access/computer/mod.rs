@@ -11,14 +11,12 @@
 //! | `listings` | which of Entra's devices of one name a user or a key belongs to |
 //! | `other_names` | imports that spell one person differently |
 //! | `facts` | what the decision needs besides |
-//! | `level_12` | when the users of a computer from 0.2.0 expire, so that the upgrade changes nobody's access |
 
 mod devices;
 pub(crate) mod expiry;
 pub(crate) mod facts;
 mod installations;
 pub(crate) mod keys;
-pub(crate) mod level_12;
 pub(crate) mod listings;
 pub(crate) mod other_names;
 pub(crate) mod primary_user;
@@ -35,18 +33,23 @@ use crate::policy::PreparedUserRules;
 /// the assignments that have expired by then are marked as ended.
 #[derive(Debug, Clone)]
 pub struct Computer {
-    /// The row in the form that 0.2.0 released. Its fields are also reached through `Deref`.
-    pub released: MachineAccess,
-    /// The fields that later releases have added.
+    /// Its assignments, devices and names. These fields are also reached through `Deref`.
+    pub row: MachineAccess,
+    /// Who has signed in on it, and what imports say about its users.
     pub usage: Usage,
     pub(super) rules: Arc<PreparedUserRules>,
 }
 
 impl Computer {
+    /// The days after which the policy lets a user expire who no longer signs in.
+    pub fn lapse_days(&self) -> u32 {
+        self.rules.lapse_days
+    }
+
     /// The computer with an empty `usage`, under the default policy.
-    pub(crate) fn with_default_rules(released: MachineAccess) -> Self {
-        let usage = Usage::none(released.machine.clone());
-        Self { released, usage, rules: Arc::default() }
+    pub(crate) fn with_default_rules(row: MachineAccess) -> Self {
+        let usage = Usage::none(row.machine.clone());
+        Self { row, usage, rules: Arc::default() }
     }
 }
 
@@ -54,12 +57,12 @@ impl Deref for Computer {
     type Target = MachineAccess;
 
     fn deref(&self) -> &MachineAccess {
-        &self.released
+        &self.row
     }
 }
 
 impl DerefMut for Computer {
     fn deref_mut(&mut self) -> &mut MachineAccess {
-        &mut self.released
+        &mut self.row
     }
 }

@@ -10,9 +10,9 @@ use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::usage::{Account, Installation};
 
 /// How many of the most recent days with a sign-in are used to find the primary user.
-pub(crate) const DAYS_OF_USE: usize = 10;
+pub const DAYS_OF_USE: usize = 10;
 /// After this many days of use, a device's sign-ins overrule an import. A technician's visit is shorter.
-pub(crate) const SETTLED_DAYS: usize = 3;
+pub const SETTLED_DAYS: usize = 3;
 
 /// Who has used the drives of one device, including under other installations that had those drives.
 pub(super) struct DriveUse {
@@ -47,7 +47,7 @@ fn person_key(account: &Account) -> String {
 impl Installation {
     /// The recent days with a sign-in. Reports count, and so do check-ins and escrows that repeat an escrowed key, as
     /// those of a Mac do.
-    pub(crate) fn days_of_use(&self) -> BTreeSet<u64> {
+    pub fn days_of_use(&self) -> BTreeSet<u64> {
         self.accounts.iter().flat_map(|account| &account.days).copied().collect()
     }
 }

@@ -42,7 +42,7 @@ impl Computer {
 
     /// Like [`MachineAccess::is_new_user`], but false for an account that the policy's `users.never` lists.
     pub fn is_new_user(&self, device: Option<DeviceId>, user: &UserName) -> bool {
-        !self.has_excluded_name(std::slice::from_ref(user)) && self.released.is_new_user(device, user)
+        !self.has_excluded_name(std::slice::from_ref(user)) && self.row.is_new_user(device, user)
     }
 
     /// The assignments, ended or not, except those of an undone import or of a device that is not authoritative.

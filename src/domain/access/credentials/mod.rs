@@ -9,7 +9,6 @@
 //! | [`scope`] | the groups of computers that a help desk is limited to |
 //! | [`source`] | the origin and the credential of a request, accounts at an identity provider, and portal sessions |
 
-mod as_text;
 pub mod enrolment;
 pub mod invitations;
 pub mod revocation;

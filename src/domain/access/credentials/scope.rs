@@ -47,7 +47,7 @@ impl Scope {
     }
 
     /// Parses the `Display` form. `None` is unlimited, and text that is not a list of groups matches no computer.
-    pub(crate) fn stated(text: Option<&str>) -> Self {
+    pub fn stated(text: Option<&str>) -> Self {
         Self(text.iter().flat_map(|text| text.split(',')).map(str::to_owned).collect())
     }
 

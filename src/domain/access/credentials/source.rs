@@ -74,6 +74,12 @@ impl Source {
         if let Credential::Account { subject, .. } = &self.credential { Some(subject.clone()) } else { None }
     }
 
+    /// The form in an audit record or a journal, which names no credential but an account. No right follows from it.
+    pub fn recorded(&self) -> RecordedSource {
+        let source = RecordedSource { node: self.node, address: self.address.clone() };
+        self.subject().iter().fold(source, RecordedSource::with_subject)
+    }
+
     /// This source without its profile or scope, which mean nothing to the readers of the audit trail.
     #[must_use]
     pub fn without_rights(&self) -> Self {
@@ -91,14 +97,43 @@ impl Source {
 pub struct RecordedSource {
     /// The node that received the request from the caller.
     pub node: NodeId,
-    /// The caller's network address as that node saw it; empty if there is none. In audit records and journals, the caller's
-    /// [credential](Credential) may be appended as text.
+    /// The caller's network address as that node saw it, or nothing, followed by ` subject=` and the caller's account if
+    /// there is one. Hashes cover this text, and exports show it.
     pub address: String,
+}
+
+const SUBJECT_MARK: &str = " subject=";
+
+impl RecordedSource {
+    /// The caller's network address alone.
+    pub fn network_address(&self) -> &str {
+        self.address.split(' ').next().unwrap_or_default()
+    }
+
+    /// The caller's account, if the identity provider vouched for it.
+    pub fn subject(&self) -> Option<Subject> {
+        self.address.split_once(SUBJECT_MARK).map(|(_, subject)| Subject(subject.to_owned()))
+    }
+
+    /// This source, for a call of `subject`.
+    #[must_use]
+    pub fn with_subject(self, subject: &Subject) -> Self {
+        Self { address: format!("{}{SUBJECT_MARK}{subject}", self.network_address()), ..self }
+    }
+
+    /// The source of the call, as far as it is recorded.
+    pub fn parsed(self) -> Source {
+        match self.subject() {
+            Some(subject) => Source::new(self.node, self.network_address())
+                .with(Credential::Account { subject, scope: Scope::ALL }),
+            None => Source::new(self.node, self.address),
+        }
+    }
 }
 
 /// An account at an identity provider, as `ISSUER#SUBJECT`. Unlike a name, it is never given to another person.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subject(pub(crate) String);
+pub struct Subject(pub String);
 
 impl Subject {
     /// The account `subject` of `issuer`.
@@ -145,3 +180,25 @@ pub enum SignInWay {
 }
 
 row!(SessionGeneration, SessionGeneration, |row| row.person.as_bytes().to_vec());
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_account_is_recorded_with_the_address() {
+        let (source, device) = (Source::new(1, "192.0.2.7:4000"), DeviceId::of(b"key"));
+        let subject = Subject::new("https://login.corp.example", "a subject=b").unwrap();
+        let scope = Scope::new(["berlin"]).unwrap();
+        let person = source.clone().with(Credential::Account { subject: subject.clone(), scope });
+        let recorded = person.recorded();
+        assert_eq!((recorded.network_address(), recorded.subject()), ("192.0.2.7:4000", Some(subject)));
+        assert_eq!(recorded.parsed(), person.without_rights());
+        for credential in [Credential::Device(device), Credential::Profile(device)] {
+            assert_eq!(source.clone().with(credential).recorded().parsed(), source);
+        }
+        for wrong in ["", "a\nb", &"x".repeat(SUBJECT_MAX_BYTES)] {
+            Subject::new("https://login.corp.example", wrong).unwrap_err();
+        }
+    }
+}

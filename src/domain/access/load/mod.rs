@@ -1,13 +1,7 @@
 //! Reads a [`Computer`] from its rows.
-//!
-//! | module | contents |
-//! |---|---|
-//! | `facts` | reads what the decision needs besides, and asks it |
-//! | `level_11`, `level_12` | convert the rows of these feature levels whenever they are read, so an upgrade needs no pass over all computers |
+//! `facts` reads what the decision needs besides, and asks it.
 
 mod facts;
-mod level_11;
-mod level_12;
 
 use strongroom_values::ids::{MachineId, Timestamp};
 
@@ -26,7 +20,7 @@ impl MachineAccess {
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn read(rows: &dyn Rows, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
-        Ok(Computer::read(rows, machine, at)?.released)
+        Ok(Computer::read(rows, machine, at)?.row)
     }
 }
 
@@ -47,7 +41,7 @@ impl Computer {
         machine: &MachineRecord,
         at: Timestamp,
     ) -> Result<Self, StateError> {
-        let access = access.map_or_else(|| level_11::convert(rows, machine), Ok)?;
+        let access = access.unwrap_or_else(|| MachineAccess::none(machine.id.clone()));
         let mut computer = Self::of(rows, access, usage)?;
         computer.unblock_rehires(rows)?;
         computer.end_expired(at);
@@ -61,23 +55,8 @@ impl Computer {
     }
 
     /// The computer with these rows as they are: no assignment is marked as expired.
-    pub(crate) fn of(
-        rows: &dyn Rows,
-        access: MachineAccess,
-        usage: Option<Usage>,
-    ) -> Result<Self, StateError> {
-        let mut computer = Self {
-            usage: Usage::none(access.machine.clone()),
-            released: access,
-            rules: PreparedUserRules::in_force(rows)?,
-        };
-        match usage {
-            Some(usage) => computer.usage = usage,
-            None => {
-                computer.infer_usage(rows)?;
-                computer.infer_closed_keys(rows)?;
-            }
-        }
-        Ok(computer)
+    pub fn of(rows: &dyn Rows, access: MachineAccess, usage: Option<Usage>) -> Result<Self, StateError> {
+        let usage = usage.unwrap_or_else(|| Usage::none(access.machine.clone()));
+        Ok(Self { row: access, usage, rules: PreparedUserRules::in_force(rows)? })
     }
 }

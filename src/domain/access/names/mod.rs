@@ -154,7 +154,7 @@ pub fn sealed_for(rows: &dyn Rows, name: &MachineId, domain: &str) -> Result<Mac
     })
 }
 
-/// Another record of the computer `id`, if an older release stored the computer twice under two names. Of two such
+/// Another record of the computer `id`, if it is stored twice under two names. Of two such
 /// records, the one whose id sorts first counts as the original, and gets `None`.
 pub fn duplicate_of(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineId>, StateError> {
     let mut others = machines_of_host(rows, id.parts().0)?;

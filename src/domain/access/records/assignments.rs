@@ -126,7 +126,7 @@ impl Assignment {
     }
 
     /// When an officer removed the user or released the name.
-    pub(crate) fn ended_by_officer(&self) -> Option<Timestamp> {
+    pub fn ended_by_officer(&self) -> Option<Timestamp> {
         self.end
             .filter(|(_, cause)| matches!(cause, EndCause::Removed | EndCause::Released))
             .map(|(at, _)| at)
@@ -163,11 +163,13 @@ impl Assignment {
         self.source.is_import() && !self.is_still_named
     }
 
-    pub(crate) fn is_undone(&self) -> bool {
+    /// Whether it has ended because its import was undone.
+    pub fn is_undone(&self) -> bool {
         matches!(self.end, Some((_, EndCause::Undone)))
     }
 
-    pub(crate) fn is_dated(&self) -> bool {
+    /// Whether an import has made it, from a row with the date of a key.
+    pub fn is_dated(&self) -> bool {
         matches!(self.source, AssignedBy::Import { is_dated: true, .. })
     }
 

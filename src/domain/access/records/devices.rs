@@ -56,7 +56,7 @@ named!(TrustLevel:
 
 impl KnownDevice {
     /// Whether the device is a fleet key (the shared token with which Macs check in), and is not rejected.
-    pub(crate) fn is_fleet(&self) -> bool {
+    pub fn is_fleet(&self) -> bool {
         self.identity.role == Role::Importer && self.standing != TrustLevel::Rejected
     }
 }

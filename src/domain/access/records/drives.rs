@@ -42,7 +42,7 @@ pub struct ClosedKey {
 }
 
 /// The system volume in a report; the first one if there are several.
-pub(crate) fn system_volume_of(report: &MachineReport) -> Option<&VolumeReport> {
+pub fn system_volume_of(report: &MachineReport) -> Option<&VolumeReport> {
     report.volumes.iter().find(|volume| volume.kind == VolumeKind::Os)
 }
 

@@ -9,7 +9,7 @@ use super::machine_access::MachineAccess;
 
 /// The import id of a statement about an erased person. Such a statement names nobody, and only keeps a time at which
 /// that person had the computer.
-pub(crate) const FORGOTTEN: RequestId = RequestId(uuid::Uuid::max());
+pub const FORGOTTEN: RequestId = RequestId(uuid::Uuid::max());
 
 /// What one row of an import said about the users of a computer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +29,8 @@ pub struct ImportStatement {
 }
 
 impl ImportStatement {
-    pub(crate) fn without_users(import: RequestId, at: Timestamp, made_at: Option<Timestamp>) -> Self {
+    /// A row of `import` that names nobody.
+    pub fn without_users(import: RequestId, at: Timestamp, made_at: Option<Timestamp>) -> Self {
         Self { import, at, users: Vec::new(), made_at, has_new_key: false, overrules: false }
     }
 

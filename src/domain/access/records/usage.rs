@@ -34,8 +34,8 @@ pub struct Usage {
     pub orders: Vec<OfficerAssignment>,
     /// The serial number that imports know, if a device has reported another since, as after a mainboard replacement.
     pub listed_serial: Option<MachineId>,
-    /// When the cluster was upgraded to level 13, if the computer is older; otherwise 0. Before that time, the sign-ins
-    /// of a removed person left no trace.
+    /// Since when sign-ins are recorded day by day, if the computer is older than that; otherwise 0. Before that time, the
+    /// sign-ins of a removed person left no trace.
     pub observed_since: Timestamp,
     /// The approval patterns that matched users whom the computer has since forgotten.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -197,7 +197,7 @@ impl Usage {
     }
 
     /// The installation of `device`, which is added if it is new.
-    pub(crate) fn entry(&mut self, device: Option<DeviceId>) -> &mut Installation {
+    pub fn entry(&mut self, device: Option<DeviceId>) -> &mut Installation {
         let index = self.installations.iter().position(|entry| entry.device == device).unwrap_or_else(|| {
             self.installations.push(Installation { device, ..Installation::default() });
             self.installations.len() - 1
@@ -272,7 +272,7 @@ impl Account {
 }
 
 /// The host part of `name` in lower case, for comparisons; empty if `name` is not valid.
-pub(crate) fn host_of(name: &str) -> String {
+pub fn host_of(name: &str) -> String {
     MachineId::called(name).map(|id| lower(id.parts().0)).unwrap_or_default()
 }
 

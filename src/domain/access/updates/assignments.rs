@@ -18,7 +18,7 @@ const WITHOUT_ACCOUNT_MAX: usize = 128;
 
 impl MachineAccess {
     /// Ends the current assignments that `should_end` selects, and returns their users.
-    pub(crate) fn end(
+    pub fn end(
         &mut self,
         at: Timestamp,
         cause: EndCause,
@@ -74,7 +74,7 @@ impl Computer {
                 .enumerate()
                 .min_by_key(|(_, account)| (primary.contains(account), account.last));
             let dropped = accounts.remove(least_needed.map_or(0, |(place, _)| place));
-            self.released.assignments.retain(|assignment| {
+            self.row.assignments.retain(|assignment| {
                 assignment.end.is_some()
                     || assignment.source != AssignedBy::Device(device)
                     || !dropped.names.contains(&assignment.user)
@@ -84,9 +84,9 @@ impl Computer {
         self.bound_where(WITHOUT_ACCOUNT_MAX, |computer, assignment| {
             assignment.end.is_none() && computer.account_of(assignment).is_none()
         });
-        let Self { released, usage, .. } = self;
+        let Self { row, usage, .. } = self;
         usage.orders.retain(|order| {
-            released.assignments.iter().any(|assignment| {
+            row.assignments.iter().any(|assignment| {
                 assignment.user == order.user
                     && assignment.source.is_officer()
                     && assignment.ended_by_officer().is_none()
@@ -139,7 +139,7 @@ impl Computer {
         let mut places = Vec::from_iter(selected.into_iter().map(|(place, _)| place));
         places.sort_unstable();
         for place in places.into_iter().rev() {
-            self.released.assignments.remove(place);
+            self.row.assignments.remove(place);
         }
     }
 }

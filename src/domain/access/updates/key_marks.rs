@@ -21,7 +21,7 @@ const USED_AGAIN_MAX: usize = 64;
 impl Computer {
     /// Moves the marks of a key from its `old` ID to its `new` one.
     pub(crate) fn rename_key(&mut self, old: KeyId, new: KeyId) {
-        self.released.rename_key(old, new);
+        self.row.rename_key(old, new);
         self.usage.rename_key(old, new);
     }
 }

@@ -20,7 +20,7 @@ impl Computer {
             self.usage.of(device).filter(|_| device.is_some()).map(|installation| &installation.serial);
         let is_known_id =
             self.former_ids.iter().chain([&self.machine]).any(|id| id.has_host_of(&label.machine));
-        self.released.is_new_label(device, label)
+        self.row.is_new_label(device, label)
             || (device.is_none() && !is_known_id && self.is_called(label.machine.as_str()))
             || (label.serial.is_some() && stated.is_some_and(|stated| *stated != label.serial))
     }
@@ -104,7 +104,7 @@ impl MachineAccess {
     }
 
     /// Adds a name of the computer.
-    pub(crate) fn note_name(&mut self, name: &str) {
+    pub fn note_name(&mut self, name: &str) {
         if self.is_new_name(name) {
             self.names.push(name.to_owned());
         }

@@ -10,15 +10,13 @@ use crate::access::approvals::second;
 use crate::access::records::denial::Denial;
 use crate::apply::control::consent;
 use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::AuditEvent;
 use crate::audit::journal::DegradedReveal;
-use crate::audit::{AuditEvent, AuditedDenial};
 use crate::command::{ApprovalAsked, Reply, Reveal};
 use crate::keys::KeyRecord;
 use crate::policy::Operation;
 use crate::policy::document::Policy;
 use crate::reports::lookup;
-use crate::state::keyed::KeyedRow as _;
-use crate::state::rows::number_key;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// Stores a request for approval, unless too many are pending. The request replaces the same person's earlier request
@@ -56,11 +54,7 @@ pub(crate) fn ask(
     };
     context.state.put(&approval);
     let Approval { id: approval, key_id, machine, user, reason, expires_at, .. } = approval;
-    let sequence =
-        context.audit(AuditEvent::ApprovalAsked { approval, key_id, machine, user, reason, expires_at });
-    if overruled.is_some() {
-        AuditedDenial { denial: overruled }.put(context.state, &number_key(sequence));
-    }
+    context.audit(AuditEvent::ApprovalAsked { approval, key_id, machine, user, reason, expires_at });
     denials::count(context)?;
     Ok(Ok(Reply::ApprovalAsked(ApprovalAsked { approval, expires_at })))
 }

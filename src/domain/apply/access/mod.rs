@@ -51,8 +51,7 @@ use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 /// limit exists because every change to the computer reads these keys.
 const SHARED_KEYS_MAX: usize = 16;
 
-/// A computer's record while a command changes it. Begin the edit before the command writes other rows of the computer:
-/// for a computer stored by an older release, the record is derived from those rows.
+/// A computer's record while a command changes it.
 pub(crate) struct AccessEdit {
     pub access: Computer,
     /// The caller, if it is a device that the cluster can distinguish from other devices.
@@ -218,7 +217,7 @@ impl AccessEdit {
         let Self { mut access, stored: (stored, stored_usage), .. } = self;
         let id = access.machine.clone();
         if stored.is_none()
-            && access.released == MachineAccess::none(id.clone())
+            && access.row == MachineAccess::none(id.clone())
             && access.usage.lost_users.is_empty()
             && access.usage.renames.is_empty()
         {
@@ -244,7 +243,7 @@ impl AccessEdit {
             }
         }
         let has_usage_changed = access.usage != stored_usage.unwrap_or_else(|| Usage::none(id.clone()));
-        if stored.as_ref() == Some(&access.released) && !has_usage_changed {
+        if stored.as_ref() == Some(&access.row) && !has_usage_changed {
             return Ok(());
         }
         // `existing_or_new` may have stored this count for a new computer since the edit began.
@@ -253,7 +252,7 @@ impl AccessEdit {
                 lookup::access(context.state, &id)?.map_or(0, |row| row.earlier_namesakes);
         }
         update_user_list_and_index(context, &access)?;
-        context.state.put(&access.released);
+        context.state.put(&access.row);
         others::follow_access(context, &access)?;
         if has_usage_changed {
             access.usage.put(context.state, &id.row_key());

@@ -15,15 +15,14 @@ use crate::access::records::denial::Denial;
 use crate::apply::compliance::agents;
 use crate::apply::keys::{copies, rotation};
 use crate::apply::{ApplyContext, ApplyError, requests};
-use crate::audit::{AuditEvent, AuditRecord, AuditedDenial};
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::requests::RequestRow;
-use crate::command::{Reply, Reveal, Revealed};
+use crate::command::{Action, Reply, Reveal, Revealed};
 use crate::keys::KeyRecord;
 use crate::machines::MachineRecord;
 use crate::policy::reason::check_reason;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
-use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::number_key;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
 
@@ -81,10 +80,7 @@ pub(crate) fn apply(
         return Err(denial.map_or(refusal.into(), ApplyError::Denied));
     }
     if !is_denial_audited {
-        let sequence = audit_reveal(context, reveal, reason, machine, Some(refusal.to_string()));
-        if denial.is_some() {
-            AuditedDenial { denial }.put(context.state, &number_key(sequence));
-        }
+        context.audit_denial(event_of(reveal, reason, machine, Some(refusal.to_string())), denial);
         if !is_no_fault {
             denials::count(context)?;
         }
@@ -130,7 +126,7 @@ fn grant(
         overruled = approval.overrules(context.state)?;
         approval::use_up(context, &approval);
     }
-    let audit_sequence = audit_reveal(context, reveal, reason, Some(key.machine.clone()), None);
+    let audit_sequence = context.audit(event_of(reveal, reason, Some(key.machine.clone()), None));
     let key_id = key.id;
     copies::disclose(context, &key, context.at)?;
     agents::note_reveal(context, &key, context.at)?;
@@ -159,14 +155,21 @@ pub(crate) fn record_as_shown(context: &mut ApplyContext<'_>, reveal: &Reveal) -
     if is_answered || !allows(context.by().role, Operation::Recover) {
         return Ok(false);
     }
-    count(context, context.by(), context.at)?;
-    let approval: Option<Approval> = context.state.row(&Approval::row_key(key.id, &context.by().person()))?;
-    if let Some(approval) = approval.filter(|approval| approval.granted_by.is_some()) {
-        approval::use_up(context, &approval);
+    // The keys of a bulk recovery count against no limit, and say nothing about their agents.
+    let is_single = !matches!(context.command.action, Action::RevealMany(_));
+    if is_single {
+        count(context, context.by(), context.at)?;
+        let approval: Option<Approval> =
+            context.state.row(&Approval::row_key(key.id, &context.by().person()))?;
+        if let Some(approval) = approval.filter(|approval| approval.granted_by.is_some()) {
+            approval::use_up(context, &approval);
+        }
     }
-    let audit_sequence = Some(audit_reveal(context, reveal, reason, Some(key.machine.clone()), None));
+    let audit_sequence = Some(context.audit(event_of(reveal, reason, Some(key.machine.clone()), None)));
     copies::disclose(context, &key, context.at)?;
-    agents::note_reveal(context, &key, context.at)?;
+    if is_single {
+        agents::note_reveal(context, &key, context.at)?;
+    }
     requests::remember_as(context, context.command, Reply::Reconciled { audit_sequence })?;
     Ok(true)
 }
@@ -185,21 +188,15 @@ pub(crate) fn count(
     Ok(())
 }
 
-/// Audits a reveal or its denial, and returns the sequence number of the audit record.
-fn audit_reveal(
-    context: &mut ApplyContext<'_>,
-    reveal: &Reveal,
-    reason: &str,
-    machine: Option<MachineId>,
-    denied: Option<String>,
-) -> u64 {
-    context.audit(AuditEvent::Reveal {
+/// The audit event of a reveal or its denial.
+fn event_of(reveal: &Reveal, reason: &str, machine: Option<MachineId>, denied: Option<String>) -> AuditEvent {
+    AuditEvent::Reveal {
         key_id: reveal.key_id,
         machine,
         user: reveal.user.clone(),
         reason: reason.to_owned(),
         denied,
-    })
+    }
 }
 
 /// Records that a person saw the key at `shown_at`, and that its device must rotate it.

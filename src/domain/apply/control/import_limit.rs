@@ -16,7 +16,7 @@ use crate::access::records::usage::WaitingTime;
 use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Action;
-use crate::command::filing::{Correction, Filing};
+use crate::command::correction::Correction;
 use crate::keys::sources::ImportLog;
 use crate::state::StateError;
 use crate::state::keyed::KeyedRow as _;
@@ -148,7 +148,7 @@ pub(super) fn other_change(what: String) -> UserChange {
 
 pub(super) fn deed_of(context: &ApplyContext<'_>) -> RequestedAction {
     match &context.command.action {
-        Action::Filing(Filing::Correct(Correction::UndoImport { import, .. }), _) => {
+        Action::Correct(Correction::UndoImport { import, .. }) => {
             RequestedAction::UndoImport { import: *import }
         }
         _ => RequestedAction::ImportUsers,

@@ -51,7 +51,7 @@ impl UsersBefore {
                 && context.at.0 < assignment.rights_from.0.saturating_add(DAY_MS)
         };
         let is_on = approvals::is_on(context.state)?;
-        let rows = is_on.then(|| Box::new((computer.released.clone(), computer.usage.clone())));
+        let rows = is_on.then(|| Box::new((computer.row.clone(), computer.usage.clone())));
         Ok(Self {
             users: users_of(computer),
             counts_all_changes: is_on && !computer.current().all(is_from_this_import),
@@ -81,13 +81,13 @@ impl UsersBefore {
         if let Some((access, usage)) = self.rows.filter(|_| !is_allowed).map(|rows| *rows) {
             let MachineAccess { assignments, imports, closed_keys, new_volume_at, system_volume, .. } =
                 access;
-            computer.released = MachineAccess {
+            computer.row = MachineAccess {
                 assignments,
                 imports,
                 closed_keys,
                 new_volume_at,
                 system_volume,
-                ..computer.released.clone()
+                ..computer.row.clone()
             };
             computer.usage = Usage { imported_needs: computer.usage.imported_needs.take(), ..usage };
             // The key in this row belongs to that earlier owner, even though the change of users was rolled back.

@@ -5,7 +5,7 @@
 //! in another batch.
 
 use strongroom_values::deposit::RowNotes;
-use strongroom_values::ids::{Invalid, RequestId};
+use strongroom_values::ids::Invalid;
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 use strongroom_values::sealed;
@@ -14,8 +14,7 @@ use super::batch;
 use super::escrow::{self, Offer};
 use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError, check_count};
-use crate::command::filing::SealingRequest;
-use crate::command::{Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Reply};
+use crate::command::{Action, Command, EscrowAnswer, ImportedKey, Reply};
 use crate::policy::Operation;
 use crate::state::StateError;
 
@@ -25,65 +24,28 @@ pub const ESCROWS_PER_ENTRY_MAX: usize = 256;
 /// largest command.
 pub const ESCROWS_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;
 
-pub(crate) fn apply(context: &mut ApplyContext<'_>, escrows: &[BatchedEscrow]) -> Result<Reply, ApplyError> {
-    check(context, escrows.iter().map(|batched| &batched.escrow))?;
-    imports::begin(context)?;
-    let import = Some(context.command.request);
-    let offers = escrows.iter().map(|BatchedEscrow { request, escrow }| {
-        (*request, Offer { import, ..Offer::direct(escrow, KeyState::Active) })
-    });
-    apply_all(context, offers)
-}
-
-pub(crate) fn apply_imported<'k>(
+pub(crate) fn apply(
     context: &mut ApplyContext<'_>,
-    keys: impl ExactSizeIterator<Item = (&'k ImportedKey, RowNotes)> + Clone,
+    keys: &[(ImportedKey, RowNotes)],
 ) -> Result<Reply, ApplyError> {
-    check(context, keys.clone().map(|(key, _)| &key.escrow))?;
+    check(context, keys)?;
     imports::begin(context)?;
-    let import = Some(context.command.request);
-    let offers = keys.map(|(ImportedKey { request, escrow, domain, made_at }, notes)| {
-        (*request, Offer { escrow, state: KeyState::Active, import, domain, made_at: *made_at, notes })
-    });
-    apply_all(context, offers)
-}
-
-fn apply_all<'k>(
-    context: &mut ApplyContext<'_>,
-    offers: impl Iterator<Item = (RequestId, Offer<'k>)>,
-) -> Result<Reply, ApplyError> {
-    let answers = batch::run(context, |context| {
-        offers.map(|(request, offer)| apply_one(context, request, &offer)).collect::<Result<_, StateError>>()
+    let answers: Vec<EscrowAnswer> = batch::run(context, |context| {
+        keys.iter().map(|(key, notes)| apply_one(context, key, *notes)).collect::<Result<_, StateError>>()
     })?;
-    reply(context, answers)
-}
-
-/// Counts the new keys, and builds the reply. The reply asks for no more sealings than the next command can hold.
-fn reply(context: &mut ApplyContext<'_>, mut answers: Vec<EscrowAnswer>) -> Result<Reply, ApplyError> {
-    let (mut new_keys, mut bytes) = (0, 0);
-    for answer in &mut answers {
-        match answer {
-            EscrowAnswer::Escrowed(escrowed) => new_keys += usize::from(!escrowed.already_escrowed),
-            EscrowAnswer::NeedsSealing(requests) => {
-                let is_first = bytes == 0;
-                bytes += requests.iter().map(SealingRequest::bytes).sum::<usize>();
-                requests.retain(|_| is_first || bytes <= ESCROWS_PER_ENTRY_MAX_BYTES);
-            }
-            _ => {}
-        }
-    }
-    imports::count(context, new_keys, 0)?;
+    let is_new =
+        |answer: &&EscrowAnswer| matches!(answer, EscrowAnswer::Escrowed(key) if !key.already_escrowed);
+    imports::count(context, answers.iter().filter(is_new).count(), 0)?;
     Ok(Reply::EscrowedMany(answers))
 }
 
-fn check<'a>(
-    context: &ApplyContext<'_>,
-    escrows: impl ExactSizeIterator<Item = &'a Escrow>,
-) -> Result<(), ApplyError> {
+fn check(context: &ApplyContext<'_>, keys: &[(ImportedKey, RowNotes)]) -> Result<(), ApplyError> {
     context.check_role(Operation::EscrowMany, "import keys and machines")?;
-    check_count("escrows", escrows.len(), ESCROWS_PER_ENTRY_MAX)?;
-    let size = |escrow: &Escrow| sealed::sealed_bytes(&escrow.sealed, &escrow.sealed_package);
-    let bytes: usize = escrows.map(size).sum();
+    check_count("escrows", keys.len(), ESCROWS_PER_ENTRY_MAX)?;
+    let bytes: usize = keys
+        .iter()
+        .map(|(key, _)| sealed::sealed_bytes(&key.escrow.sealed, &key.escrow.sealed_package))
+        .sum();
     if bytes > ESCROWS_PER_ENTRY_MAX_BYTES {
         let expected = format!(
             "The keys are too large for one request ({bytes} bytes when encrypted; the limit is \
@@ -97,15 +59,23 @@ fn check<'a>(
 /// Applies one escrow as if it had come in a command of its own.
 fn apply_one(
     context: &mut ApplyContext<'_>,
-    request: RequestId,
-    offer: &Offer<'_>,
+    &ImportedKey { request, ref escrow, ref domain, made_at }: &ImportedKey,
+    notes: RowNotes,
 ) -> Result<EscrowAnswer, StateError> {
+    let offer = Offer {
+        escrow,
+        state: KeyState::Active,
+        import: Some(context.command.request),
+        domain,
+        made_at,
+        notes,
+    };
     let command = Command {
         request,
         at: context.at,
         by: context.command.by.clone(),
         source: context.command.source.clone(),
-        action: Action::Escrow(offer.escrow.clone()),
+        action: Action::Escrow(escrow.clone()),
     };
     let mut single = ApplyContext {
         state: &mut *context.state,
@@ -114,20 +84,22 @@ fn apply_one(
         at: context.at,
         heads: context.heads.clone(),
         heads_before: context.heads_before.clone(),
-        sealings: context.sealings,
+        sealer: context.sealer,
         import: context.import,
         batch: std::mem::take(&mut context.batch),
         decided: std::mem::take(&mut context.decided),
         imported: std::mem::take(&mut context.imported),
     };
-    let reply = escrow::apply(&mut single, offer).or_else(ApplyError::into_reply)?;
+    let reply = escrow::apply(&mut single, &offer);
     (context.heads, context.batch, context.decided) = (single.heads, single.batch, single.decided);
     context.imported = single.imported;
-    Ok(match reply {
+    if matches!(reply, Err(ApplyError::Unfinished)) {
+        return Ok(EscrowAnswer::Unfinished);
+    }
+    Ok(match reply.or_else(ApplyError::into_reply)? {
         Reply::Escrowed(escrowed) => EscrowAnswer::Escrowed(escrowed),
         Reply::OldDataKey { current } => EscrowAnswer::OldDataKey { current },
         Reply::Refused(refusal) => EscrowAnswer::Refused(refusal),
-        Reply::NeedsSealing(requests) => EscrowAnswer::NeedsSealing(requests),
         Reply::Unfinished => EscrowAnswer::Deferred,
         // The request id was used for something else.
         _ => EscrowAnswer::Refused(Refusal::Conflict(format!(

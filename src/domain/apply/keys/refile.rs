@@ -3,9 +3,10 @@
 
 use strongroom_values::ids::KeyId;
 use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
 
 use super::batch::keys_changed;
-use super::{capacity, copies, reseal};
+use super::{capacity, copies};
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::records::guesses::Evidence;
 use crate::access::records::key_past::KeyPast;
@@ -14,9 +15,8 @@ use crate::apply::control::need;
 use crate::apply::machines::{freed_names, guesses, holds, machine, sources};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
-use crate::cluster::KeyringRecord;
-use crate::command::filing::{KeyPlace, SealingRequest};
 use crate::keys::lookup::FIND_ROWS_MAX;
+use crate::keys::sealer::{KeyPlace, Sealing};
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
 use crate::reports::lookup;
@@ -29,46 +29,38 @@ use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 /// Further rivals can still be found through their computers.
 const RIVALS_MAX: usize = 32;
 
-/// Returns the keys of `moves` in their new places. A secret is sealed for its place, so the command must bring a new
-/// sealing for each key. Call this before the first write that depends on the moves.
-///
-/// Fails with [`ApplyError::Unsealed`] if any sealing is missing. The error asks for all of them, because the next
-/// command brings only what is asked for.
+/// Returns the keys of `moves`, sealed for their new places. This may fail as [unfinished](ApplyError::Unfinished), so
+/// call it before the first write that depends on the moves.
 pub(crate) fn sealed_for(
     context: &ApplyContext<'_>,
     moves: Vec<(&KeyRecord, KeyPlace)>,
 ) -> Result<Vec<KeyRecord>, ApplyError> {
-    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
-    let moved = |(key, to): &(&KeyRecord, KeyPlace)| {
-        let mut copies = context.sealings.iter().filter(|copy| copy.to == *to && copy.key.key_id == key.id);
-        let sealed = copies.find_map(|copy| reseal::with_new_sealing((*key).clone(), &copy.key, current))?;
-        Some(KeyRecord { id: to.key_id, machine: to.machine.clone(), volume: to.volume.clone(), ..sealed })
-    };
-    let request = |(key, to): (&KeyRecord, KeyPlace)| SealingRequest { key: key.clone(), to };
-    let moved_keys: Option<Vec<_>> = moves.iter().map(moved).collect();
-    moved_keys.ok_or_else(|| ApplyError::Unsealed(moves.into_iter().map(request).collect()))
+    match context.sealer.seal(&context.state.required(ONLY_ROW)?, &moves)? {
+        Sealing::Done(sealed) => {
+            Ok(moves.into_iter().zip(sealed).map(|((key, to), sealed)| key.moved(to, sealed)).collect())
+        }
+        Sealing::Later => Err(ApplyError::Unfinished),
+        Sealing::Unreadable(id) => Err(Refusal::Conflict(format!(
+            "the stored key {id} cannot be decrypted, so it was not moved. Run `strongroom custody` to find out \
+             whether another node can decrypt it"
+        ))
+        .into()),
+    }
 }
 
-/// Runs `step` for each of `items`, and collects the missing sealings into one error, up to a size limit. The rest are
-/// asked for when the command is sent again.
+/// Runs `step` for each of `items`. One that is unfinished does not hold up the others.
 pub(crate) fn for_each<T>(
     items: &[T],
     mut step: impl FnMut(&T) -> Result<(), ApplyError>,
 ) -> Result<(), ApplyError> {
-    let mut unsealed: Vec<SealingRequest> = Vec::new();
+    let mut outcome = Ok(());
     for item in items {
         match step(item) {
-            Err(ApplyError::Unsealed(requests)) => {
-                if unsealed.iter().map(SealingRequest::bytes).sum::<usize>()
-                    < crate::apply::ESCROWS_PER_ENTRY_MAX_BYTES
-                {
-                    unsealed.extend(requests);
-                }
-            }
+            unfinished @ Err(ApplyError::Unfinished) => outcome = unfinished,
             other => other?,
         }
     }
-    if unsealed.is_empty() { Ok(()) } else { Err(ApplyError::Unsealed(unsealed)) }
+    outcome
 }
 
 /// Moves a key to the place `to`, and returns the moved key. The id in `to` must be the key's own, or unused.

@@ -93,7 +93,7 @@ fn begin_or_continue_pass(context: &ApplyContext<'_>, step: &Reseal) -> Result<R
 }
 
 /// Returns `key` with the new sealing; `None` if that sealing cannot be of the same secret, or is not under `current`.
-pub(crate) fn with_new_sealing(key: KeyRecord, resealed: &ResealedKey, current: u32) -> Option<KeyRecord> {
+pub fn with_new_sealing(key: KeyRecord, resealed: &ResealedKey, current: u32) -> Option<KeyRecord> {
     if resealed.was != sealed_digest(&key) {
         return None;
     }

@@ -33,12 +33,8 @@ pub(super) fn begin_move(
         // now belongs to the other computer with that name, and an outdated source may reverse the rename.
         if !from.has_host_of(into) {
             for lost in &mut computer.usage.renames.lost {
-                let has_had_name = computer
-                    .released
-                    .former_ids
-                    .iter()
-                    .chain([from, into])
-                    .any(|id| id.has_host_of(&lost.from));
+                let has_had_name =
+                    computer.row.former_ids.iter().chain([from, into]).any(|id| id.has_host_of(&lost.from));
                 lost.is_reviewed &=
                     !(has_had_name && (lost.to.has_host_of(other) || lost.from.has_host_of(other)));
             }
@@ -128,7 +124,7 @@ pub(crate) fn end_doubt_if_resolved(
     let (names, domains) =
         (names_in_use(context.state, &edit.access)?, crate::policy::in_force(context.state)?.domains.clone());
     let is_in_time = edit.access.rename_would_end_doubt(context.state, machine)?;
-    let Computer { released: access, usage: Usage { renames, .. }, .. } = &mut edit.access;
+    let Computer { row: access, usage: Usage { renames, .. }, .. } = &mut edit.access;
     // Read one key more than can be accepted, so that a record with too many keys stays in doubt until some are moved.
     let mut unaccepted = first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX + 1)?;
     unaccepted.retain(|key| !renames.accepted.contains(&key.id));

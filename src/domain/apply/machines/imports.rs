@@ -16,7 +16,7 @@ use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
-use crate::command::filing::KeyPlace;
+use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources, UNRECORDED, Withdrawal};
 use crate::keys::{KeyOrigin, KeyRecord};
 use crate::reports::lookup;

@@ -23,15 +23,17 @@ use crate::state::{StateError, StateExt as _};
 /// The maximum number of computers in one command.
 pub const MACHINES_PER_ENTRY_MAX: usize = 256;
 
-pub(crate) fn apply<'m>(
+pub(crate) fn apply(
     context: &mut ApplyContext<'_>,
-    machines: impl ExactSizeIterator<Item = (&'m ImportedMachine, RowNotes)>,
+    machines: &[(ImportedMachine, RowNotes)],
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::EscrowMany, "import keys and machines")?;
     check_count("machines", machines.len(), MACHINES_PER_ENTRY_MAX)?;
     imports::begin(context)?;
-    let outcomes: Vec<_> =
-        machines.map(|(machine, notes)| note(context, machine, notes, None)).collect::<Result<_, _>>()?;
+    let outcomes: Vec<_> = machines
+        .iter()
+        .map(|(machine, notes)| note(context, machine, *notes, None))
+        .collect::<Result<_, _>>()?;
     imports::count(context, 0, outcomes.iter().filter(|outcome| **outcome == ImportOutcome::Noted).count())?;
     Ok(Reply::MachinesImported(outcomes))
 }

@@ -1,5 +1,5 @@
 //! Renames a computer, or merges two records of the same computer. The keys move first, a limited number in each log
-//! entry, because each must be resealed. Everything else moves after the last key.
+//! entry. Everything else moves after the last key.
 
 use strongroom_values::ids::MachineId;
 use strongroom_values::sealed::sealed_bytes;
@@ -12,9 +12,10 @@ use crate::apply::control::need;
 use crate::apply::keys::{batch, copies, refile};
 use crate::apply::{ApplyContext, ApplyError, SALVAGED_PER_ENTRY_MAX_BYTES};
 use crate::audit::AuditEvent;
-use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
+use crate::command::correction::REFILED_PER_ENTRY_MAX;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::first_keys_of;
+use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::KeySources;
 use crate::reports::lookup;
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
@@ -68,11 +69,8 @@ fn move_all(
 ) -> Result<(), ApplyError> {
     batch::flush(context, from)?;
     batch::flush(context, into)?;
-    let mut fingerprints = Vec::new();
-    // A second iteration either finds no more keys, or returns early because the command has no sealings for them.
-    while let keys = next_keys(context, from)?
-        && !keys.is_empty()
-    {
+    let keys = next_keys(context, from)?;
+    if !keys.is_empty() {
         let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
         let (moved, from_record) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
         // The remaining keys may never follow, so a partial move must carry approval requirements and doubts along.
@@ -99,7 +97,9 @@ fn move_all(
         edit_id(context, into, |access| {
             keys.iter().for_each(|key| access.copy_restrictions(&from_record, key.id));
         })?;
-        fingerprints.extend(keys.iter().map(|key| key.fingerprint));
+        if is_partial {
+            return Err(ApplyError::Unfinished);
+        }
     }
     begin(context, from, into, is_rename)?;
     // A merge that repeats a lost rename frees the old name, as the rename did.
@@ -113,7 +113,8 @@ fn move_all(
         }
     }
     freed_names::end_doubt_if_resolved(context, into)?;
-    for id in access_of(context, into)?.released.shared {
+    let mut fingerprints = Vec::from_iter(keys.iter().map(|key| key.fingerprint));
+    for id in access_of(context, into)?.row.shared {
         fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
     }
     Ok(fingerprints
@@ -128,14 +129,12 @@ fn begin(
     into: &MachineId,
     is_rename: bool,
 ) -> Result<(), StateError> {
-    // A record from an older release is converted using its keys, so convert it before they move.
-    edit_id(context, from, |_| ())?;
     freed_names::begin_move(context, (from, into))?;
     let (existing, from_record) = (lookup::machine(context.state, into)?, access_of(context, from)?);
     machine::note_machine(context, existing, into)?;
     edit_id(context, into, |access| {
         if access.absorbing.replace(from.clone()).is_none() && is_rename {
-            access.life = from_record.released.life;
+            access.life = from_record.row.life;
         }
     })
 }

@@ -20,8 +20,9 @@ use crate::apply::control::import_limit::{ChangePermit, is_importer, may_change}
 use crate::apply::keys::refile;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
-use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
+use crate::command::correction::REFILED_PER_ENTRY_MAX;
 use crate::keys::rotation::{first_keys_of, keys_of};
+use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::reports::lookup;
@@ -372,14 +373,9 @@ fn detach_id(
         Some(None) => return Ok(Detached::Waits),
         permit => permit.flatten(),
     };
-    // The command is retried if a key must be resealed. So ask for the sealings first, and remove the id last.
-    let place_under_id = |key: &KeyRecord| KeyPlace { machine: source.clone(), ..key.place() };
-    refile::sealed_for(
-        context,
-        keys.iter().take(REFILED_PER_ENTRY_MAX).map(|key| (key, place_under_id(key))).collect(),
-    )?;
+    // The command is repeated if it cannot move all keys at once, so the id is removed last.
     for key in &keys {
-        refile::move_to_place(context, key, place_under_id(key))?;
+        refile::move_to_place(context, key, KeyPlace { machine: source.clone(), ..key.place() })?;
         let mut sources = KeySources::read(context.state, key.id)?;
         sources
             .claims

@@ -22,8 +22,8 @@ use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
-use crate::command::filing::KeyPlace;
 use crate::keys::rotation::recent_keys_of;
+use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{ImportLog, KeySources, Withdrawal};
 use crate::keys::{KeyOrigin, KeyRecord};
 use crate::policy::Operation;
@@ -89,7 +89,7 @@ fn undo_key(
             Some(None) => return Ok(()),
             permit => permit.flatten(),
         };
-        // Move the key before removing the claim: if the move needs resealing, the retry finds the key by that claim.
+        // Move the key before removing the claim: if the move is left unfinished, the repetition finds the key by that claim.
         if let Some(ruling) = sources.ruling().filter(|_| is_only_imported) {
             let machine = machine::resolve_and_note(context, &ruling.machine, "")?;
             // The name may have gone to another computer since.

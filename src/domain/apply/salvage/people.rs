@@ -19,7 +19,7 @@ use crate::apply::control::endings;
 use crate::apply::machines::erase;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
-use crate::command::filing::REFILED_PER_ENTRY_MAX;
+use crate::command::correction::REFILED_PER_ENTRY_MAX;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
 use crate::salvage::Cost;

@@ -148,7 +148,7 @@ impl HeldLists {
             request: situation.request,
             at,
             by: by.clone(),
-            source: situation.source.without_rights().recorded(),
+            source: situation.source.recorded(),
             key_id: key.id,
             machine: Some(key.machine),
             user: None,

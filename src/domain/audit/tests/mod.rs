@@ -45,6 +45,8 @@ pub(super) fn record_of(head: &mut ChainHead, event: AuditEvent) -> AuditRecord 
         source: RecordedSource { node: 1, address: "192.0.2.7:4000".to_owned() },
         position: LogPosition { term: 1, index: head.sequence + 2 },
         event,
+        denial: None,
+        copied: None,
     };
     *head = AuditRecord::head(&record);
     record

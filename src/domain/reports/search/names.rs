@@ -5,8 +5,6 @@ use strongroom_values::ids::MachineId;
 
 use super::term::fold;
 use crate::access::MachineAccess;
-use crate::machines::inventory::InventoryRecord;
-use crate::machines::reported::ComplianceRecord;
 use crate::reports::{Bundle, lookup};
 use crate::state::{Rows, StateError};
 
@@ -16,39 +14,23 @@ const LINE_MAX_BYTES: usize = 1_024;
 /// The id of a machine, its serial number, and its other names, the newest first.
 pub(super) fn searched_names(rows: &dyn Rows, id: &MachineId) -> Result<Vec<String>, StateError> {
     let access = lookup::access(rows, id)?;
-    let (record, imported) = match access {
-        Some(_) => (None, None),
-        None => (lookup::compliance(rows, id)?, lookup::inventory(rows, id)?),
-    };
-    Ok(names(id, access.as_ref(), record.as_ref(), imported.as_ref())
-        .into_iter()
-        .map(str::to_owned)
-        .collect())
+    Ok(names(id, access.as_ref()).into_iter().map(str::to_owned).collect())
 }
 
 /// The folded names of a machine, and its folded users. Each has a space before and after it.
 pub(crate) fn search_lines(bundle: &Bundle) -> [Vec<u8>; 2] {
-    let Bundle { machine, access, compliance, inventory, .. } = bundle;
+    let Bundle { machine, access, .. } = bundle;
     let users = machine.user_names(access.as_ref());
     // A SID is found only if it is typed in full.
     let users = users.iter().rev().filter(|user| !user.is_sid()).map(|user| user.name());
-    [line(names(&machine.id, access.as_ref(), compliance.as_ref(), inventory.as_ref())), line(users)]
+    [line(names(&machine.id, access.as_ref())), line(users)]
 }
 
-fn names<'a>(
-    id: &'a MachineId,
-    access: Option<&'a MachineAccess>,
-    record: Option<&'a ComplianceRecord>,
-    imported: Option<&'a InventoryRecord>,
-) -> Vec<&'a str> {
+fn names<'a>(id: &'a MachineId, access: Option<&'a MachineAccess>) -> Vec<&'a str> {
     let mut names = vec![id.as_str()];
     if let Some(access) = access {
         names.extend(access.serial.as_ref().map(MachineId::as_str));
         names.extend(access.names.iter().rev().map(String::as_str));
-    } else {
-        // An older release has stored the machine, and it has not changed since.
-        names.extend(record.map(|record| record.report.name.as_str()));
-        names.extend(imported.map(|record| record.description.name.as_str()));
     }
     names
 }

@@ -18,6 +18,7 @@ use crate::machines::reported::{DeviceError, DevicePolicy, MachineReport, Merged
 use crate::reports::judged::JudgedMachine;
 use crate::reports::{Bundle, MachineFilter, MachineQuery, ReportKind, lookup};
 use crate::state::memory::Memory;
+use crate::testing::plain;
 
 pub(super) fn put(args: &mut ArgumentConsumer<'_>, told: Timestamp) -> Outcome<Action> {
     let mut reports = Vec::new();
@@ -43,7 +44,7 @@ pub(super) fn import(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
         let (description, users) = (description.clone(), users.clone());
         Ok(ImportedMachine { machine: machine.parse()?, description, users })
     };
-    Ok(Action::ImportMachines(machines.split('/').map(imported).collect::<Outcome<_>>()?))
+    Ok(Action::ImportMachines(plain(machines.split('/').map(imported).collect::<Outcome<Vec<_>>>()?)))
 }
 
 pub(super) fn describe_import(outcomes: &[ImportOutcome]) -> String {

@@ -71,20 +71,20 @@ use strongroom_values::sealed::{Fingerprint, Sealed};
 use uuid::Uuid;
 
 use crate::access::approvals::reveal::DecideApproval;
-use crate::access::credentials::source::RecordedSource;
+use crate::access::credentials::source::{Credential, RecordedSource, Source};
 use crate::apply::sealed_digest;
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
 use crate::audit::{AuditRecord, follow};
 use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::command::{
-    Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, Escrow, EscrowAnswer, Escrowed, ImportedKey,
-    Initialize, RecoverCluster, RemoveNode, Reply, Reseal, ResealedKey, Reveal, ReviewedMachine, SetPolicy,
+    Action, AdmitNode, Command, ConfirmKey, Escrow, EscrowAnswer, Escrowed, ImportedKey, Initialize,
+    RecoverCluster, RemoveNode, Reply, Reseal, ResealedKey, Reveal, ReviewedMachine, SetPolicy,
 };
 use crate::keys::rotation;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
-use crate::testing::apply_to_end;
+use crate::testing::{apply_to_end, imported, plain};
 
 mod alone;
 
@@ -155,7 +155,7 @@ struct Script {
     requests: u128,
     /// Of each node that decides without a quorum; all others are told.
     journals: BTreeMap<u64, alone::NodeJournal>,
-    batch: Vec<BatchedEscrow>,
+    batch: Vec<ImportedKey>,
 }
 
 impl goldenscript::Runner for Script {
@@ -197,20 +197,16 @@ impl goldenscript::Runner for Script {
             "dump" => self.dump(&mut args)?,
             "batch" => self.batch(&mut args)?,
             "escrow" => self.apply(&mut args, "importer/imp", |args| escrow(args, drawn))?,
-            "escrow-many" => {
-                let batch = std::mem::take(&mut self.batch);
-                self.apply(&mut args, "importer/imp", |_| Ok(Action::EscrowMany(batch)))?
-            }
-            "import-keys" => {
+            "escrow-many" | "import-keys" => {
                 let batch = std::mem::take(&mut self.batch);
                 let (domain, made_at) =
                     (optional(&mut args, "domain")?, optional(&mut args, "made")?.map(at));
-                let import = |BatchedEscrow { request, escrow }| {
-                    let domain = domain.clone().unwrap_or_default();
-                    ImportedKey { request, escrow, domain, made_at }
-                };
-                let keys = batch.into_iter().map(import).collect();
-                self.apply(&mut args, "importer/imp", |_| Ok(Action::ImportKeys(keys)))?
+                let keys = batch.into_iter().map(|key| ImportedKey {
+                    domain: domain.clone().unwrap_or_default(),
+                    made_at,
+                    ..key
+                });
+                self.apply(&mut args, "importer/imp", |_| Ok(Action::ImportKeys(plain(keys))))?
             }
             "review" => {
                 let state = self.state.clone();
@@ -264,16 +260,14 @@ impl Script {
         self.requests += 1;
         self.seconds = optional(args, "at")?.unwrap_or(self.seconds + 1);
         let times: u64 = optional(args, "times")?.unwrap_or(1);
-        let mut source =
-            RecordedSource { node: 1, address: args.take_key("address").unwrap_or("192.0.2.7").to_owned() };
-        if let Some(pair) = optional(args, "device")? {
-            source = source.with_device(DeviceId::of(&[pair; 32]));
-        }
+        let device = optional(args, "device")?.map(|pair| Credential::Device(DeviceId::of(&[pair; 32])));
+        let source = Source::new(1, args.take_key("address").unwrap_or("192.0.2.7"))
+            .with(device.unwrap_or(Credential::IssuedByHand));
         let mut command = Command {
             request: RequestId(id(args, "request")?.unwrap_or(Uuid::from_u128(self.requests))),
             at: at(self.seconds),
             by: identity(args.take_key("by").unwrap_or(by))?,
-            source: source.into(),
+            source,
             action: action(args)?,
         };
         let mut reply = self.commit(&command)?;
@@ -294,7 +288,7 @@ impl Script {
         let times: usize = optional(args, "times")?.unwrap_or(1);
         let request = RequestId(id(args, "request")?.unwrap_or(Uuid::from_u128(self.requests)));
         if let Action::Escrow(escrow) = escrow(args, self.requests)? {
-            self.batch.extend(vec![BatchedEscrow { request, escrow }; times]);
+            self.batch.extend(vec![imported(request, escrow); times]);
         }
         Ok(String::new())
     }
@@ -602,7 +596,6 @@ fn describe(reply: &Reply) -> String {
         | Reply::RecipientsChanged
         | Reply::ListPartStored
         | Reply::Noted
-        | Reply::NeedsSealing(_)
         | Reply::PeopleImported(_)
         | Reply::Unfinished
         | Reply::Repeatable(..) => format!("{reply:?}"),
@@ -669,7 +662,7 @@ fn at(seconds: u64) -> Timestamp {
 fn answered(answer: &EscrowAnswer) -> String {
     match answer {
         EscrowAnswer::Escrowed(kept) => escrowed(kept),
-        EscrowAnswer::Deferred | EscrowAnswer::NeedsSealing(_) => format!("{answer:?}"),
+        EscrowAnswer::Deferred | EscrowAnswer::Unfinished => format!("{answer:?}"),
         EscrowAnswer::OldDataKey { current } => old_data_key(*current),
         EscrowAnswer::Refused(refusal) => refused(refusal),
     }

@@ -166,7 +166,7 @@ impl Consensus {
 /// Opens keyrings with this node's private key, and caches the last one.
 pub struct KeyringCache {
     key: NodeKey,
-    opened: Mutex<Option<(u64, Arc<Keyring>)>>,
+    opened: Mutex<Option<(KeyringRecord, Arc<Keyring>)>>,
 }
 
 impl KeyringCache {
@@ -185,13 +185,7 @@ impl KeyringCache {
         &self.key
     }
 
-    /// Empties the cache, for example because its keyring came from a wrong state.
-    pub fn forget(&self) {
-        *self.opened.lock().unwrap_or_else(PoisonError::into_inner) = None;
-    }
-
-    /// Opens a keyring of another history, without the cache: generations of two
-    /// histories have the same numbers.
+    /// Opens a keyring of another history, and leaves the cache as it is.
     ///
     /// # Errors
     /// As [`KeyringCache::open`].
@@ -206,10 +200,11 @@ impl KeyringCache {
     pub fn open(&self, record: &KeyringRecord) -> Result<Arc<Keyring>, SealError> {
         let mut opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner);
         match &*opened {
-            Some((generation, keyring)) if *generation == record.generation => Ok(keyring.clone()),
+            // The generation would not do: the leader also opens keyrings that may never be committed.
+            Some((cached, keyring)) if cached == record => Ok(keyring.clone()),
             _ => {
                 let keyring = Arc::new(Keyring::open(&record.age_file, &self.key)?);
-                *opened = Some((record.generation, keyring.clone()));
+                *opened = Some((record.clone(), keyring.clone()));
                 Ok(keyring)
             }
         }

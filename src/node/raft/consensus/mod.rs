@@ -11,6 +11,7 @@
 //! | [`decide`] | runs the rules, and turns their changes into a log entry |
 //! | `read_index` | quorum reads: confirm that the leader still leads |
 //! | `replica`, `keyring` | read this replica, and open its keyring |
+//! | `sealer` | lends that keyring to the rules, which move keys |
 //! | `members` | the members that the state registers |
 
 pub mod decide;
@@ -22,6 +23,7 @@ mod members;
 mod options;
 mod read_index;
 mod replica;
+mod sealer;
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -76,7 +78,7 @@ pub struct Consensus {
 
 struct Core {
     options: NodeOptions,
-    keyring: KeyringCache,
+    keyring: Arc<KeyringCache>,
     list_parts: ListParts,
     /// Free memory for commands in flight, in KiB.
     proposals: Arc<Semaphore>,
@@ -168,7 +170,8 @@ impl Consensus {
             replica.stop().await;
             return Err(error);
         }
-        let log_writer = LogWriter::new(replica.clone());
+        let keyring = Arc::new(KeyringCache::new(key));
+        let log_writer = LogWriter::new(replica.clone(), keyring.clone());
         let (raft, peers) = (replica.raft().clone(), replica.peer_clients().clone());
         let consensus = Self {
             core: OpaqueArc::new(Core {
@@ -176,7 +179,7 @@ impl Consensus {
                 log_writer,
                 forwarding: Forwarding::new(replica.lasting_duties().clone(), raft, peers),
                 options,
-                keyring: KeyringCache::new(key),
+                keyring,
                 list_parts: ListParts::default(),
                 proposals: Arc::new(Semaphore::new(PROPOSALS_MAX_KIB)),
                 reads: OnceLock::new(),

@@ -65,8 +65,6 @@ pub(in crate::raft) async fn run(consensus: Consensus, agreement: impl Fn() -> A
 async fn advance(consensus: &Consensus, agreement: Agreement) -> Result<Next, NodeError> {
     let Some(cut_over) = consensus.waiting().cut_over() else { return confirm(consensus, agreement).await };
     if cut_over.is_over(consensus.storage()) {
-        // Generations of the provisional state may have other keys under the same numbers.
-        consensus.keyring_cache().forget();
         *lock(&consensus.waiting().0) = None;
         consensus.allow_election(|| consensus.quarantine().is_none());
         tracing::info!(index = consensus.applied(), "this node has the converted data of the cluster");

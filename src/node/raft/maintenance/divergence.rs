@@ -351,8 +351,6 @@ impl DivergenceMonitor {
             tracing::error!(%error, "the quarantine cannot be lifted: its note cannot be removed");
             return;
         }
-        // The cached keyring may have come from the wrong state.
-        consensus.keyring_cache().forget();
         consensus.allow_election(|| true);
         self.repair.reset_pauses();
         consensus.options().metrics.raft.repairs.inc();

@@ -1,7 +1,8 @@
-//! Joins machines that older releases stored under several names, and adds the rows by which a machine is
-//! found under each of its names.
+//! Joins machines that are stored under several names, and adds the rows by which a machine is found under each of its
+//! names.
 //!
-//! The leader does this once, after the data was converted or restored. [`apply::due`] tells what to
+//! The leader does this whenever the [`ReviewRecord`] is missing, as after the policy has declared two domains to be one.
+//! [`apply::due`] tells what to
 //! do with each machine. No progress is stored: a new leader starts from the first machine, and finds nothing
 //! to do for those that are done. Reading a million machines takes some seconds, with pauses in between.
 
@@ -13,6 +14,7 @@ use strongroom_domain::apply::{
 };
 use strongroom_domain::command::{Action, Reply, ResealedKey, ReviewedMachine};
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::keys::sealer::Resealed;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::ReviewRecord;
@@ -25,7 +27,6 @@ use tokio::time::sleep;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{on_own_thread, unexpected};
-use crate::seal::Resealed;
 
 /// Shortest pause between two checks whether the machines are joined.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);

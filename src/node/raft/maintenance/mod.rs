@@ -9,7 +9,7 @@
 //! | [`disk_usage`] | measures the disk and memory that this node uses, and keeps disk space in reserve |
 //! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one |
 //! | `handover` | brings the keys and reveals of a replaced cluster to its successor |
-//! | `join_machines` | joins machines that older releases stored under several names |
+//! | `join_machines` | joins machines that are stored under several names |
 //! | [`key_check`] | opens every stored key every few hours |
 //! | `log_erasure` | cuts the log after an erasure |
 //! | `member_list` | keeps the addresses of the members in a file |

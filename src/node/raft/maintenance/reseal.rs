@@ -31,6 +31,7 @@ use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange}
 use strongroom_domain::cluster::{KeyringRecord, ResealRecord};
 use strongroom_domain::command::{Action, Command, Reply, Reseal, ResealedKey};
 use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::sealer::Resealed;
 use strongroom_domain::reports::lookup;
 use strongroom_values::ids::{Identity, KeyId, RequestId};
 use strongroom_values::refusal::Refusal;
@@ -39,7 +40,7 @@ use tokio::time::{Instant, sleep};
 use crate::raft::consensus::{AuthorityChange, Consensus, KeyringChange};
 use crate::raft::error::NodeError;
 use crate::raft::{now, on_own_thread, unexpected};
-use crate::seal::{Keyring, Resealed, SealError};
+use crate::seal::{Keyring, SealError};
 use strongroom_duties::Next;
 
 /// Shortest pause between two checks whether there is anything to seal again.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::command::{Action, AdmitNode, Command, RemoveNode, Reply};
+use strongroom_domain::keys::sealer::NoSealer;
 use strongroom_domain::reports::lookup;
 use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{LogPosition, NodeId, RequestId};
@@ -83,7 +84,7 @@ impl Membership {
             let view = consensus.view()?;
             let last = view.position().unwrap_or_default();
             let next = LogPosition { index: last.index + 1, ..last };
-            Ok(command.apply(&mut Transaction::over(view), next)?.denial.is_some())
+            Ok(command.apply(&mut Transaction::over(view), next, &NoSealer)?.denial.is_some())
         })
         .await
     }

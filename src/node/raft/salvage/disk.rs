@@ -7,6 +7,7 @@ use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::command::opened::OpenedKey;
 use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::sealer::Resealed;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{Change, ChangeReader, LostChange, need_of_logged, needs_of};
 use strongroom_domain::state::features::FeatureLevel;
@@ -16,7 +17,7 @@ use strongroom_protocol::tls::fingerprint;
 use super::keyrings::{Keyrings, OpenKeyring};
 use super::loose_keys::LooseKeys;
 use crate::raft::{NodeError, StopReason};
-use crate::seal::{Keyring, Part, Resealed, SealError, context_of};
+use crate::seal::{Keyring, Part, SealError, context_of};
 
 /// Keys in one page.
 const PAGE: usize = 256;

@@ -8,9 +8,8 @@ use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::access::names::sealed_for;
 use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX_BYTES, missing};
 use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::command::filing::KeyPlace;
 use strongroom_domain::command::{Action, Command, Reply, SalvageOutcome, SalvagedKey};
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::sealer::{KeyPlace, NoSealer};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::wording;
 use strongroom_store::transaction::Transaction;
@@ -21,7 +20,7 @@ use strongroom_values::sealed::{package_bytes, sealed_bytes};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{on_own_thread, unexpected};
-use crate::seal::{Keyring, Resealed};
+use crate::seal::Keyring;
 
 /// Most attempts at some keys, if the data key or their place changes each time.
 const SEALINGS_MAX: usize = 4;
@@ -140,18 +139,17 @@ impl Consensus {
         let (mut sealed, mut unopened) = (Vec::new(), 0);
         for (SalvagedKey { key, history, .. }, place) in lacking {
             let opened = others.iter().chain([&*own]).find_map(|old| own.seal_for(old, key, &place).ok());
-            let Some(Resealed { sealed: secret, sealed_package }) = opened else {
+            let Some(resealed) = opened else {
                 tracing::error!(key_id = %key.id, machine = %key.machine, "a lost key does not open");
                 unopened += 1;
                 continue;
             };
-            let KeyPlace { key_id: id, machine, .. } = place;
             sealed.push(SalvagedKey {
-                key: KeyRecord { id, machine, sealed: secret, sealed_package, ..key.clone() },
+                instead_of: (place.key_id != key.id).then_some(key.id),
+                key: key.moved(place, resealed),
                 history: history.clone(),
                 // Those users would get the other keys of the machine.
                 seen: Vec::new(),
-                instead_of: (id != key.id).then_some(key.id),
             });
         }
         Ok((sealed, unopened))
@@ -214,7 +212,7 @@ impl Consensus {
             let view = consensus.view()?;
             let last = view.position().unwrap_or_default();
             let (mut trial, next) = (Transaction::over(view), LogPosition { index: last.index + 1, ..last });
-            match command.apply(&mut trial, next)?.reply {
+            match command.apply(&mut trial, next, &NoSealer)?.reply {
                 Reply::Salvaged(outcomes) => Ok(outcomes),
                 other => Err(unexpected(other)),
             }
@@ -296,6 +294,7 @@ mod tests {
     use strongroom_client::Deposit;
     use strongroom_domain::access::records::key_past::KeyPast;
     use strongroom_domain::apply::salvaged;
+    use strongroom_domain::keys::KeyRecord;
     use strongroom_domain::reports::lookup;
     use strongroom_domain::salvage::{CHANGE_MAX_BYTES, Change};
     use strongroom_values::secrets::SecretKind;

@@ -173,11 +173,16 @@ impl Salvager {
         let (state, scratch) = (state.clone(), self.consensus.directory().path().to_owned());
         let (old, keyring, is_partial) = on_own_thread(move || {
             // An earlier release may have set it aside.
-            let (view, damage) = loaded_in_part(&state.view()?, &scratch)?;
+            let (view, mut damage) = loaded_in_part(&state.view()?, &scratch)?;
+            // The keys of a state are readable even without the conversion.
+            let rows = readable(&view).unwrap_or_else(|error| {
+                damage.get_or_insert(error);
+                Box::new(view.clone())
+            });
             let is_partial = damage
                 .inspect(|error| tracing::warn!(%error, "a part of an old database cannot be read"))
                 .is_some();
-            Ok((Arc::new(Mutex::new(readable(&view)?)), Vec::from_iter(lookup::keyring(&view)?), is_partial))
+            Ok((Arc::new(Mutex::new(rows)), Vec::from_iter(lookup::keyring(&view)?), is_partial))
         })
         .await?;
         let (mut keys, mut changes, mut after) = (Tally::default(), Tally::default(), None);

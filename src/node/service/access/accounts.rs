@@ -3,6 +3,7 @@
 
 use strongroom_domain::access::people::accounts::{self, AccessFinder, AccountStatus, ImportedAccount};
 use strongroom_domain::command::{Action, Answer, Command, Reply};
+use strongroom_domain::keys::sealer::NoSealer;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::{
@@ -96,7 +97,8 @@ impl Service {
             }
             let (last, head) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
             let mut state = Transaction::over(view);
-            let answer = command.apply(&mut state, LogPosition { index: last.index + 1, ..last })?;
+            let answer =
+                command.apply(&mut state, LogPosition { index: last.index + 1, ..last }, &NoSealer)?;
             // Every change of a person is audited.
             let has_effect =
                 accounts.is_empty() || answer.denial.is_some() || lookup::heads(&state)?.audit != head;

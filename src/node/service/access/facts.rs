@@ -91,7 +91,7 @@ pub(in crate::service) fn machine(
         serial: access.serial.clone().map(String::from).unwrap_or_default(),
         tpm: access.known_tpm().unwrap_or_default().to_owned(),
         needs_approval: access.life.loss.is_some()
-            || guarded.lists(rows, &policy, &access.released, oldest_key.unwrap_or(at))?,
+            || guarded.lists(rows, &policy, &access.row, oldest_key.unwrap_or(at))?,
         devices: devices(rows, &access)?,
         assignments: access.assignments.iter().map(|own| assignment(id, own)).collect(),
         keys: keys.iter().take(LISTED_MAX).map(key_facts).collect::<Result<_, _>>()?,

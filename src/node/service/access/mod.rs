@@ -15,7 +15,7 @@ use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::access::records::devices::TrustLevel;
 use strongroom_domain::access::records::releases::may_return;
 use strongroom_domain::access::{Cause, Computer};
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::command::{Action, Command, Reply};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -85,7 +85,7 @@ impl Service {
                 }
                 id = result.clone();
             }
-            Action::Filing(Filing::Correct(correction), Vec::new())
+            Action::Correct(correction)
         } else if let Some(change) = self.change_of(&id, &change, &target)? {
             let is_added = matches!(change, MachineChange::AddUser(_));
             let name = if is_added { self.name_as_typed(&machine, &id)? } else { id.clone() };

@@ -266,7 +266,7 @@ fn line(view: &View, record: &AuditRecord) -> Result<AuditLine, StateError> {
         seq: record.sequence,
         line: record.line(),
         approver: approver_of(view, record)?.unwrap_or_default(),
-        denial: record.denial_cause(view)?.map(DenialCause::code).unwrap_or_default(),
+        denial: record.denial_cause().map(DenialCause::code).unwrap_or_default(),
     })
 }
 

@@ -55,8 +55,8 @@ impl Service {
         if request.dry_run || (links.is_empty() && facts.is_empty()) {
             return Ok(JoinSourcesResponse { rows, waiting_users: None });
         }
-        let command = caller.import_command(Action::JoinSources { links, facts, sealings: Vec::new() });
-        let committed = self.unless_removed(self.commit_to_end(command, None)).await?;
+        let command = caller.import_command(Action::JoinSources { links, facts });
+        let committed = self.unless_removed(self.commit_to_end(&command, None)).await?;
         self.node.wait_applied(committed.position.index).await?;
         Ok(JoinSourcesResponse { rows, waiting_users: committed.denial.map(waiting_users) })
     }

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::apply::check_reason;
 use strongroom_domain::command::Action;
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::keys::prefix::KeyIdPrefix;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::policy::Operation;
@@ -55,8 +55,7 @@ impl Service {
             "restore" => (Correction::RestoreKey { key_id }, own),
             _ => return Err(Invalid::new("change", "move, withdraw or restore").into()),
         };
-        let command = caller
-            .command(wire::request_id(&request_id)?, Action::Filing(Filing::Correct(correction), Vec::new()));
+        let command = caller.command(wire::request_id(&request_id)?, Action::Correct(correction));
         let read = move |state: &dyn Rows, _| Ok(facts::machine(state, &machine, now())?.unwrap_or_default());
         self.run_or_rehearse(command, dry_run, read).await
     }

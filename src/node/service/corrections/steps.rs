@@ -7,7 +7,7 @@ use strongroom_domain::access::records::usage::Usage;
 use strongroom_domain::audit::facts::Facts;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::Action;
-use strongroom_domain::command::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
+use strongroom_domain::command::correction::{Correction, REFILED_PER_ENTRY_MAX};
 use strongroom_domain::keys::sources::{ImportLog, KeySources};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::ComplianceRecord;
@@ -70,7 +70,11 @@ impl Service {
             return Ok(CorrectionStep { next, ..Default::default() });
         }
         let (command, by) = (
-            caller.bulk_command(filing(Correction::UndoImport { import, keys, machines: machines.clone() })),
+            caller.bulk_command(Action::Correct(Correction::UndoImport {
+                import,
+                keys,
+                machines: machines.clone(),
+            })),
             caller.identity.clone(),
         );
         if dry_run {
@@ -80,7 +84,7 @@ impl Service {
             return Ok(CorrectionStep { changes, next, waiting_users: None });
         }
         let audited = lookup::heads(&self.node.view()?).map_err(NodeError::from)?.audit.sequence;
-        let committed = self.unless_removed(self.commit_to_end(command, None)).await?;
+        let committed = self.unless_removed(self.commit_to_end(&command, None)).await?;
         self.node.wait_applied(committed.position.index).await?;
         let changes = self.read_state(move |view| Ok(undone(view, audited, &by, &machines)?)).await?;
         Ok(CorrectionStep { changes, next, waiting_users: committed.denial.map(waiting_users) })
@@ -122,7 +126,7 @@ impl Service {
         }
         for machines in steps.into_iter().filter(|_| !dry_run) {
             self.commit_and_wait(
-                &caller.bulk_command(filing(Correction::Forget { name: name.clone(), machines })),
+                &caller.bulk_command(Action::Correct(Correction::Forget { name: name.clone(), machines })),
             )
             .await?;
         }
@@ -157,10 +161,6 @@ impl Service {
             several => Err(one_of("import", several)),
         }
     }
-}
-
-fn filing(correction: Correction) -> Action {
-    Action::Filing(Filing::Correct(correction), Vec::new())
 }
 
 /// The ids of the rows after `after` that one step takes, and the id after which the next step begins.

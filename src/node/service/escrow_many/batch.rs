@@ -11,7 +11,6 @@ use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{
     ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES,
 };
-use strongroom_domain::command::filing::{Filing, SealedCopy};
 use strongroom_domain::command::{Action, EscrowAnswer, Escrowed, ImportedKey, Reply};
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
@@ -31,8 +30,8 @@ use crate::seal::Keyring;
 use crate::service::authz::Caller;
 use crate::service::error::{self, unexpected};
 use crate::service::escrow::{SEALINGS_MAX, failure_outcome, seal};
-use crate::service::filing::{ROUNDS_MAX, seal_copies, too_many_rounds};
 use crate::service::machines::waiting_users;
+use crate::service::rounds::{ROUNDS_MAX, too_many_rounds};
 use crate::service::{ErrorKind, Service, ServiceError, wire};
 
 /// How long records wait for more to share their entry with while another batch is in flight. Otherwise they
@@ -234,7 +233,7 @@ impl Service {
         caller: &Caller,
     ) -> Result<EscrowManyResponse, ServiceError> {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
-        let (mut sealings, mut sealed_again, mut left_out) = (Vec::new(), 0, None);
+        let (mut sealed_again, mut left_out) = (0, None);
         let mut other_machines = HashMap::new();
         if !batch.labelled.is_empty() {
             left_out = self.seal_labelled(&mut batch, caller).await?;
@@ -246,24 +245,14 @@ impl Service {
             }
             let (records, keys) = (take(&mut batch.records), take(&mut batch.sealed));
             let noted = keys.iter().cloned().zip(records.iter().map(|record| record.notes)).collect();
-            let (index, answers, denial) =
-                self.commit_keys(noted, take(&mut sealings), caller, deadline).await?;
+            let (index, answers, denial) = self.commit_keys(noted, caller, deadline).await?;
             left_out = denial.map(waiting_users).or(left_out);
             let mut outdated = Vec::new();
             for ((record, key), answer) in records.into_iter().zip(keys).zip(answers) {
                 match answer {
-                    EscrowAnswer::NeedsSealing(requests) => {
-                        self.wait_for_keyring(index, deadline).await?;
-                        match seal_copies(&*self.node.keyring()?, requests) {
-                            Ok(copies) => {
-                                sealings.extend(copies);
-                                batch.records.push(record);
-                                batch.sealed.push(key);
-                            }
-                            // The data key may have been replaced twice since the record was sealed.
-                            Err(_) if sealed_again == 0 => outdated.push(record),
-                            Err(error) => batch.answers[record.place] = Some(refused(&error.into())),
-                        }
+                    EscrowAnswer::Unfinished => {
+                        batch.records.push(record);
+                        batch.sealed.push(key);
                     }
                     EscrowAnswer::Deferred => {
                         let why = "the key is already stored for another computer. Send it again at the end \
@@ -307,14 +296,12 @@ impl Service {
     async fn commit_keys(
         &self,
         keys: Vec<(ImportedKey, RowNotes)>,
-        sealings: Vec<SealedCopy>,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<(u64, Vec<EscrowAnswer>, Option<Denial>), ServiceError> {
         let count = keys.len();
-        let action = Action::Filing(Filing::ImportKeys(keys), sealings);
         let Committed { position, reply, denial } =
-            self.commit_by(deadline, &caller.import_command(action)).await?;
+            self.commit_by(deadline, &caller.import_command(Action::ImportKeys(keys))).await?;
         match reply {
             Reply::EscrowedMany(answers) if answers.len() == count => Ok((position.index, answers, denial)),
             other => Err(unexpected(&other)),

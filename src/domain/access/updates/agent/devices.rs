@@ -58,7 +58,7 @@ impl Computer {
         } else if new.standing == TrustLevel::Alone && self.has_other_device(id) {
             new.standing = TrustLevel::Unproved;
         }
-        self.released.devices.push(new);
+        self.row.devices.push(new);
         // A fleet key stays the same device when a Mac is reinstalled, so the cluster cannot tell installations apart.
         let began_at = (!is_first && !is_fleet).then_some(now);
         *self.usage.entry(Some(id)) = Installation {
@@ -72,7 +72,7 @@ impl Computer {
             let earlier = self.devices.iter().filter(|device| device.id != id);
             let dropped =
                 earlier.min_by_key(|device| self.retention_rank(device, now)).map(|device| device.id);
-            self.released.devices.retain(|device| Some(device.id) != dropped);
+            self.row.devices.retain(|device| Some(device.id) != dropped);
             self.usage.installations.retain(|installation| installation.device != dropped);
             self.end(now, EndCause::DeviceGone, |old| old.source.device() == dropped);
         }
@@ -111,7 +111,7 @@ impl Computer {
 
     /// Raises a device to a trust level at which it is authoritative, and stops withholding its keys.
     pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
-        self.released.promote_device(id, standing);
+        self.row.promote_device(id, standing);
         self.release_keys_of(Some(id));
         self.request_volume_check();
     }
@@ -149,7 +149,7 @@ impl MachineAccess {
 
     /// Builds the entry for a device at its first call. Also returns whether the device has proved all of the
     /// computer's `keys` that are in use.
-    pub(crate) fn first_call(
+    pub fn first_call(
         &self,
         rows: &dyn Rows,
         (id, identity): (DeviceId, &Identity),

@@ -28,7 +28,7 @@ pub(crate) struct ObsoleteKeys {
 }
 
 /// Whether a reported drive is locked. A locked drive shows its protectors, but not its protection or encryption state.
-pub(crate) fn is_locked(volume: &VolumeReport) -> bool {
+pub fn is_locked(volume: &VolumeReport) -> bool {
     volume.kind != VolumeKind::Os
         && (volume.protection, volume.conversion) == (Protection::Unknown, Conversion::Unknown)
 }
@@ -253,14 +253,14 @@ impl Computer {
     /// Clears the days of use of former users, so that sign-ins on an earlier disk make nobody the primary user of this
     /// one. Only callers with manually issued certificates need this.
     fn forget_days_of_former_users(&mut self) {
-        let Self { released, usage, .. } = self;
+        let Self { row, usage, .. } = self;
         for account in usage
             .installations
             .iter_mut()
             .filter(|installation| installation.device.is_none())
             .flat_map(|installation| &mut installation.accounts)
         {
-            if !released.current().any(|assignment| account.names.contains(&assignment.user)) {
+            if !row.current().any(|assignment| account.names.contains(&assignment.user)) {
                 account.days.clear();
             }
         }

@@ -33,7 +33,7 @@ impl Computer {
         // A flood of new keys must not push out the keys that an earlier holder has sent itself.
         let has_room = |holder: &KnownDevice| holder.id == id || holder.proved.len() < PROVED_KEYS_MAX / 2;
         for holder in
-            self.released.devices.iter_mut().filter(|other| holders.contains(&other.id) && has_room(other))
+            self.row.devices.iter_mut().filter(|other| holders.contains(&other.id) && has_room(other))
         {
             remember_key(&mut holder.proved, key.id);
         }
@@ -99,7 +99,7 @@ impl Computer {
         );
         let is_evidence = self.is_evidence(rows, device, key, keys)?;
         if self.is_trusted(device) && others.is_empty() {
-            self.released.withheld.retain(|withheld| copies.iter().all(|copy| copy.key.id != *withheld));
+            self.row.withheld.retain(|withheld| copies.iter().all(|copy| copy.key.id != *withheld));
         }
         // If an importer has the key too, that verifies the devices that have sent it.
         let (mut vouched, mut standing) = (others.clone(), TrustLevel::Proved);
@@ -154,11 +154,11 @@ impl Computer {
     }
 
     /// Records that the device `id` has proved `key`, and whether the secret had been revealed before.
-    pub(crate) fn note_proof(&mut self, id: DeviceId, key: KeyId, is_revealed: bool) {
+    pub fn note_proof(&mut self, id: DeviceId, key: KeyId, is_revealed: bool) {
         if is_revealed && !self.has_proved(Some(id), key) {
             remember_key(&mut self.usage.entry(Some(id)).learnt, key);
         }
-        self.released
+        self.row
             .devices
             .iter_mut()
             .filter(|device| device.id == id)

@@ -44,7 +44,7 @@ pub(crate) enum Call<'a> {
 
 /// Groups the user names of one call into accounts. The names are one account if they are one SID and at most two names
 /// with different domains, such as `CORP\ada` and `ada@corp.example`. Otherwise each name is an account.
-pub(crate) fn accounts_in(users: &[UserName]) -> Vec<&[UserName]> {
+pub fn accounts_in(users: &[UserName]) -> Vec<&[UserName]> {
     let domains: std::collections::BTreeSet<String> = users.iter().map(|user| lower(user.domain())).collect();
     let may_be_one_account = users.iter().any(UserName::is_sid) && users.len() <= ACCOUNT_NAMES_MAX;
     if may_be_one_account && domains.len() == users.len() { vec![users] } else { users.chunks(1).collect() }
@@ -203,7 +203,7 @@ impl Computer {
         if has_ended && matches!(sign_in.call, Call::LateReport) {
             return;
         }
-        match self.released.assignments.iter_mut().rfind(|old| old.user == *user && old.source == source) {
+        match self.row.assignments.iter_mut().rfind(|old| old.user == *user && old.source == source) {
             Some(old) if old.end.is_none() => {
                 old.extend_to(seen);
                 old.user = user.clone();
@@ -211,7 +211,7 @@ impl Computer {
             _ if is_blocked => {}
             // The device only repeats what was known when the assignment ended.
             Some(old) if seen <= old.last && !matches!(old.end, Some((_, EndCause::DeviceGone))) => {}
-            _ => self.released.assignments.push(Assignment::new(user.clone(), source, seen, now)),
+            _ => self.row.assignments.push(Assignment::new(user.clone(), source, seen, now)),
         }
     }
 }

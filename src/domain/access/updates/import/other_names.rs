@@ -68,15 +68,15 @@ impl Computer {
         if !moved.contains(&true) {
             return;
         }
-        let Self { released, usage, .. } = self;
-        let of_successor = released
+        let Self { row, usage, .. } = self;
+        let of_successor = row
             .assignments
             .iter()
             .filter(|assignment| assignment.user == *old && assignment.rights_from > until);
         let successor_since = of_successor.map(|assignment| assignment.rights_from).min();
-        let assigned = released.assignments.iter_mut().zip(moved).filter(|(_, moves)| *moves);
+        let assigned = row.assignments.iter_mut().zip(moved).filter(|(_, moves)| *moves);
         let repeated = usage.repetitions.iter_mut().map(|repetition| &mut repetition.statement);
-        let stated = (released.imports.iter_mut().chain(repeated))
+        let stated = (row.imports.iter_mut().chain(repeated))
             .filter(|row| successor_since.is_none_or(|since| row.at < since))
             .flat_map(|row| &mut row.users);
         let ordered = usage.orders.iter_mut().map(|order| &mut order.user);

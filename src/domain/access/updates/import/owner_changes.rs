@@ -25,11 +25,7 @@ pub(crate) type OwnerChange = (Timestamp, Timestamp);
 impl MachineAccess {
     /// Closes each key whose volume got a newer key during one of the `changes` of owner. The name may have gone to
     /// another computer, so the new owner must not get the older key. A report that lists the key reopens it.
-    pub(crate) fn close_keys_at(
-        &mut self,
-        rows: &dyn Rows,
-        changes: &[OwnerChange],
-    ) -> Result<(), StateError> {
+    pub fn close_keys_at(&mut self, rows: &dyn Rows, changes: &[OwnerChange]) -> Result<(), StateError> {
         if changes.is_empty() {
             return Ok(());
         }
@@ -93,7 +89,7 @@ impl MachineAccess {
     }
 
     /// The changes of owner that only the statements show, because a list without dates has assigned the new user.
-    pub(crate) fn changes_only_in_statements(&self) -> Vec<OwnerChange> {
+    pub fn changes_only_in_statements(&self) -> Vec<OwnerChange> {
         let mut dated = Vec::from_iter(dated_users(&self.imports));
         dated.order_by_key(|(at, _)| *at);
         let (dates, mut changes) = (dated.chunk_by(|one, other| one.0 == other.0), Vec::new());

@@ -86,7 +86,7 @@ impl Computer {
         let last_return = (copies.len() >= COPIES_MAX).then(|| self.last_return(new)).flatten();
         let mut spare = copies.iter().skip(1).take((copies.len() + 1).saturating_sub(COPIES_MAX));
         let Some(place) = spare.find(|place| Some(**place) != last_return) else { return };
-        let (statements, repetitions) = (&mut self.released.imports, &mut self.usage.repetitions);
+        let (statements, repetitions) = (&mut self.row.imports, &mut self.usage.repetitions);
         let dropped = statements.remove(*place);
         // The row with the newest key is also needed to outdate rows with older keys that come later.
         let is_of_newest_key = !new.users.is_empty()
@@ -113,7 +113,7 @@ impl Computer {
         rows: &dyn Rows,
         import: RequestId,
     ) -> Result<(), StateError> {
-        let statements = &mut self.released.imports;
+        let statements = &mut self.row.imports;
         for repetition in &mut self.usage.repetitions {
             if statements.iter().any(|row| row.import == import && row.is_copy_of(&repetition.statement))
                 && let Some(recalled) = repetition.recall(rows, statements, import)?

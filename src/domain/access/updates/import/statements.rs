@@ -109,7 +109,7 @@ impl Computer {
 
     /// Builds the assignments that the statements alone would make. `inspect` is called with the result after each
     /// statement. That result also has the statements so far.
-    pub(crate) fn replayed(&self, mut inspect: impl FnMut(&MachineAccess)) -> MachineAccess {
+    pub fn replayed(&self, mut inspect: impl FnMut(&MachineAccess)) -> MachineAccess {
         let mut replayed =
             MachineAccess { new_volume_at: self.new_volume_at, ..MachineAccess::none(self.machine.clone()) };
         let statements = in_effect(&self.imports);
@@ -165,7 +165,8 @@ impl MachineAccess {
         self.bound_statements();
     }
 
-    pub(crate) fn bound_statements(&mut self) {
+    /// Drops the statements beyond their limit, those first that say least.
+    pub fn bound_statements(&mut self) {
         while self.imports.len() > STATEMENTS_MAX {
             // Many keys of one owner must not push out the only trace of the previous owner. An undo removes a whole
             // import, so it is safest to drop a statement that lies between two others of the same import.

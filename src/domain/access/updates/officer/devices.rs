@@ -11,7 +11,7 @@ impl Computer {
     /// Like [`MachineAccess::reject`]. If only rejected devices are left, also forgets which drives they reported as
     /// locked.
     pub(crate) fn reject(&mut self, id: DeviceId, keys: Vec<KeyId>, now: Timestamp) {
-        self.released.reject(id, keys, now);
+        self.row.reject(id, keys, now);
         if self.devices.iter().all(|device| self.is_rejected(Some(device.id)))
             && self.usage.of(None).is_none()
         {

@@ -11,8 +11,8 @@ impl Computer {
     /// Removes every trace of the person with these `names`, also under the other names of their accounts.
     pub(crate) fn forget(&mut self, names: &[UserName]) {
         let others = self.assignments_of_same_accounts(|old| names.contains(&old.user));
-        self.released.assignments.retain(|old| !others.contains(old) || names.contains(&old.user));
-        self.released.forget(names);
+        self.row.assignments.retain(|old| !others.contains(old) || names.contains(&old.user));
+        self.row.forget(names);
         self.usage.forget(names);
     }
 }

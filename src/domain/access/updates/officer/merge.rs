@@ -54,25 +54,22 @@ impl Computer {
     pub(crate) fn absorb(&mut self, mut other: Self) {
         self.note_installations_after(&other);
         other.note_installations_after(self);
-        self.released.absorb(other.released);
+        self.row.absorb(other.row);
         self.usage.absorb(other.usage);
-        self.usage
-            .renames
-            .uses
-            .retain(|id, _| *id == self.released.machine || self.released.former_ids.contains(id));
+        self.usage.renames.uses.retain(|id, _| *id == self.row.machine || self.row.former_ids.contains(id));
     }
 
     /// Prepares a merge. A device that was the first installation in this record becomes a later one if `other` has an
     /// older agent, and no agent of `other` is the same device or shares a key with it.
     fn note_installations_after(&mut self, other: &Self) {
-        let Self { released, usage, .. } = self;
+        let Self { row, usage, .. } = self;
         let agents = || {
             other.devices.iter().filter(|agent| !agent.is_fleet() && other.is_authoritative(Some(agent.id)))
         };
         for installation in
             usage.installations.iter_mut().filter(|installation| installation.began_at.is_none())
         {
-            let Some(device) = installation.device.and_then(|id| released.device(id)) else { continue };
+            let Some(device) = installation.device.and_then(|id| row.device(id)) else { continue };
             let is_same = |old: &KnownDevice| {
                 old.id == device.id || old.proved.iter().any(|key| device.proved.contains(key))
             };

@@ -16,9 +16,9 @@ use crate::apply::machines::{guesses, holds, imports, machine, merge};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
-use crate::command::filing::KeyPlace;
 use crate::command::{Escrow, Escrowed, Reply};
 use crate::keys::rotation::recent_keys_of;
+use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
 use crate::machines::MachineRecord;
@@ -199,12 +199,8 @@ fn resolve_copy(
                 );
                 return Err(Refusal::Conflict(why).into());
             };
-            let renamed =
-                guesses::make(context, (&copy.machine, machine), Evidence::Key(copy.id), merge::rename);
-            if !matches!(renamed, Err(ApplyError::Unsealed(_))) {
-                allowance.use_up(context)?;
-            }
-            renamed?;
+            guesses::make(context, (&copy.machine, machine), Evidence::Key(copy.id), merge::rename)?;
+            allowance.use_up(context)?;
         }
         CopyCase::Overruled(import) => overrule(context, copy, import)?,
     }

@@ -98,7 +98,6 @@ pub(super) fn escrowed(key: &KeyRecord, already_escrowed: bool) -> Escrowed {
         at: key.escrowed_at,
         position: key.position,
         already_escrowed,
-        keys_left: None,
     }
 }
 

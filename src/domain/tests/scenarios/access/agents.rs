@@ -11,6 +11,7 @@ use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
 use strongroom_domain::state::keyed::KeyedRow as _;
+use strongroom_domain::testing::SameBytes;
 use strongroom_values::ids::{JournalPlace, LogPosition};
 use strongroom_values::tally::HOUR_MS;
 
@@ -31,7 +32,7 @@ impl Fleet {
         let mut command = self.command(by, Action::SignOut(0));
         command.action = Action::ReportAgent { report: Box::new(report), own };
         let position = LogPosition { term: 1, index: self.replica.index };
-        command.apply(&mut self.replica.state, position).unwrap().reply
+        command.apply(&mut self.replica.state, position, &SameBytes).unwrap().reply
     }
 
     /// Reports PC-1.
@@ -112,7 +113,7 @@ fn a_change_is_audited_once_and_a_flood_of_them_once_in_ten_minutes() {
 
     fleet.import_users("PC-9", &[]);
     let join =
-        strongroom_domain::command::filing::Correction::Merge { machine: id("PC-1"), into: id("PC-9") };
+        strongroom_domain::command::correction::Correction::Merge { machine: id("PC-1"), into: id("PC-9") };
     fleet.correct(join);
     assert!(fleet.agent("PC-9").is_some());
     assert_eq!(audited(&fleet), 2);

@@ -2,7 +2,8 @@
 
 use strongroom_domain::access::records::usage::PEOPLE_MAX;
 use strongroom_domain::command::Contact;
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
+use strongroom_domain::testing::plain;
 
 use super::*;
 
@@ -142,7 +143,7 @@ fn a_disk_without_any_key_is_new_also_if_the_old_key_came_from_a_directory() {
     let escrow = Escrow { volume: "unknown".parse().unwrap(), ..fleet.key("PC-1", "", 1, Some(ADA)) };
     let row =
         ImportedKey { request: RequestId(Uuid::from_u128(1)), escrow, domain: String::new(), made_at: None };
-    fleet.run(&caller(Role::Importer, "import"), Action::ImportKeys(vec![row]));
+    fleet.run(&caller(Role::Importer, "import"), Action::ImportKeys(plain([row])));
     fleet.report(&laptop, &[BEN], &[]);
     fleet.rotate(&laptop, 2);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));

@@ -4,11 +4,10 @@ use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::access::credentials::source::Credential;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::audit::{AuditRecord, AuditedDenial};
+use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::command::{Answer, Command};
-use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::record::{decode, encode};
-use strongroom_domain::testing::reveal;
+use strongroom_domain::testing::{SameBytes, reveal};
 use strongroom_values::ids::LogPosition;
 
 use super::*;
@@ -21,7 +20,7 @@ impl Fleet {
     /// Applies a command that another node has forwarded.
     fn sent(&mut self, command: &Command) -> Answer {
         let position = LogPosition { term: 1, index: self.replica.index };
-        forwarded(command).apply(&mut self.replica.state, position).unwrap()
+        forwarded(command).apply(&mut self.replica.state, position, &SameBytes).unwrap()
     }
 }
 
@@ -69,11 +68,6 @@ fn a_denial_has_its_rule_in_the_answer_in_a_retry_and_beside_its_record() {
     assert_eq!((answer.denial, &answer), (denial, &fleet.sent(&asked)));
     assert_eq!(decode::<Answer>(&encode(&answer)).unwrap(), answer);
 
-    let stored = |fleet: &Fleet| AuditedDenial::list(&fleet.replica.state, &[], None, 9).unwrap();
-    assert_eq!(stored(&fleet).pop().and_then(|fields| fields.denial), denial);
     let record = fleet.replica.state.all::<AuditRecord>().unwrap().pop().unwrap();
-    assert_eq!(record.denial_cause(&fleet.replica.state).unwrap(), Some(DenialCause::User));
-
-    fleet.replica.keep_audit_for(30, 2_001);
-    assert_eq!((fleet.replica.expire_on(2_100), stored(&fleet)), (record.sequence, vec![]));
+    assert_eq!((record.denial, record.denial_cause()), (denial, Some(DenialCause::User)));
 }

@@ -186,7 +186,7 @@ fn a_key_stays_withheld_when_its_device_is_forgotten_and_is_no_proof_then() {
 #[test]
 fn the_key_of_a_fleet_goes_to_the_users_of_imports_and_officers_unless_the_machine_has_an_agent() {
     let Caller(identity, source) = caller(Role::Importer, "fleet");
-    let crypt = Caller(identity, source.with_device(DeviceId::of(&[7; 32])));
+    let crypt = Caller(identity, source.with(Credential::Device(DeviceId::of(&[7; 32]))));
     let mut fleet = Fleet::new();
     fleet.import("C02X", &[(1, Some(ADA), None)]);
     fleet.run(&crypt, Action::Escrow(fleet.key("C02X", "", 2, None)));

@@ -2,10 +2,11 @@
 
 use strongroom_domain::access::credentials::enrolment::is_enrolled;
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::command::{Action, Command, SalvageOutcome};
 use strongroom_domain::salvage::{ChangeReader, LostChange, Revealers};
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::testing::SameBytes;
 use strongroom_values::ids::LogPosition;
 
 use super::*;
@@ -41,7 +42,7 @@ impl Fleet {
         let command = self.command(by, Action::ExpireAudit);
         let position = LogPosition { term: 2, index: self.replica.index };
         let command = Command { action, ..command };
-        command.apply(&mut self.replica.state, position).unwrap().reply
+        command.apply(&mut self.replica.state, position, &SameBytes).unwrap().reply
     }
 
     /// The kinds of the changes that are not known, with `?` if they need a person and `!` if they are refused.
@@ -71,7 +72,7 @@ impl Fleet {
     }
 
     pub(super) fn correct_as(&mut self, officer: &str, correction: Correction) {
-        self.run(&caller(Role::Officer, officer), Action::Filing(Filing::Correct(correction), Vec::new()));
+        self.run(&caller(Role::Officer, officer), Action::Correct(correction));
     }
 
     /// Gives `name` a profile with key pair number `pair`.

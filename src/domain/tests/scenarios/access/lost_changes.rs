@@ -2,7 +2,7 @@
 
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::salvage::Change;
 
 use super::losing::*;

@@ -1,7 +1,7 @@
 //! Policies, lists, sign-outs and reveals that come back to a cluster, and the bounds on what old nodes hand over.
 
 use strongroom_domain::access::records::key_past::KeyPast;
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::command::{Action, SalvageOutcome, SalvagedKey};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::salvage::{

@@ -1,6 +1,6 @@
 //! A salvage after a lost rename or merge. Endings must find their computer, and two computers of one name must stay apart.
 
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::salvage::Change;
 use strongroom_values::deposit::{Renaming, RowNotes};
 
@@ -237,7 +237,7 @@ fn an_import_repeats_a_lost_rename_unless_a_namesake_has_come() {
         let (request, escrow) = (RequestId(Uuid::max()), fleet.key("OLD", "", 9, None));
         let row = ImportedKey { request, escrow, domain: String::new(), made_at: None };
         let rows = vec![(row, RowNotes { rename: Renaming::Now, ..RowNotes::default() })];
-        fleet.try_to(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
+        fleet.try_to(&caller(Role::Importer, "import"), Action::ImportKeys(rows));
         fleet.import_users("OLD", &[ADA]);
         assert_eq!(fleet.gets(ADA), if has_namesake { vec![] } else { vec![9] });
         assert_eq!(fleet.merge(&lost).len(), usize::from(has_namesake));

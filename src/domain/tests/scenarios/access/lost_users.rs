@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use strongroom_domain::access::records::releases::may_return;
 use strongroom_domain::access::records::usage::Usage;
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::salvage::{CHANGE_MAX_BYTES, HandedOver};
 use strongroom_domain::state::keyed::KeyedRow as _;
 

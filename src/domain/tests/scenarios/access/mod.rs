@@ -36,7 +36,8 @@ use std::sync::Arc;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
-use strongroom_domain::access::credentials::source::{RecordedSource, Subject};
+use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::{Credential, Source, Subject};
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge};
 use strongroom_domain::access::names::{domain_by, sealed_for};
@@ -48,7 +49,7 @@ use strongroom_domain::keys::rotation::keys_of;
 use strongroom_domain::machines::reported::MachineReport;
 use strongroom_domain::reports::kept::KeptCensus;
 use strongroom_domain::reports::lookup::{self, Query};
-use strongroom_domain::testing::{TestReplica, command, escrow, identity};
+use strongroom_domain::testing::{TestReplica, command, escrow, identity, plain};
 use strongroom_values::ids::{
     DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
 };
@@ -71,10 +72,10 @@ struct Fleet {
 
 /// A caller with its credential.
 #[derive(Debug, Clone)]
-struct Caller(Identity, RecordedSource);
+struct Caller(Identity, Source);
 
 fn caller(role: Role, name: &str) -> Caller {
-    Caller(identity(role, name), RecordedSource { node: 1, address: "192.0.2.7".to_owned() })
+    Caller(identity(role, name), Source::new(1, "192.0.2.7").with(Credential::IssuedByHand))
 }
 
 /// An agent whose certificate was issued by hand.
@@ -85,7 +86,7 @@ fn named(machine: &str) -> Caller {
 /// An agent that chose its own name, and has key pair number `pair`.
 fn self_named(machine: &str, pair: u8) -> Caller {
     let Caller(identity, source) = named(machine);
-    Caller(identity, source.with_device(DeviceId::of(&[pair; 32])))
+    Caller(identity, source.with(Credential::Device(DeviceId::of(&[pair; 32]))))
 }
 
 fn key_id(number: u128) -> KeyId {
@@ -129,7 +130,7 @@ impl Fleet {
         Command {
             at: self.now,
             by: by.clone(),
-            source: source.clone().into(),
+            source: source.clone(),
             ..command(self.replica.index.into(), Role::Node, action)
         }
     }
@@ -206,7 +207,7 @@ impl Fleet {
             domain: String::new(),
             made_at,
         };
-        self.run(&caller(Role::Importer, "import"), Action::ImportKeys(rows.iter().map(row).collect()));
+        self.run(&caller(Role::Importer, "import"), Action::ImportKeys(plain(rows.iter().map(row))));
     }
 
     /// One file of machines.
@@ -214,7 +215,7 @@ impl Fleet {
     fn import_users(&mut self, machine: &str, users: &[&str]) {
         let users = users.iter().copied().map(user).collect();
         let row = ImportedMachine { machine: id(machine), description: Description::default(), users };
-        self.run(&caller(Role::Importer, "import"), Action::ImportMachines(vec![row]));
+        self.run(&caller(Role::Importer, "import"), Action::ImportMachines(plain([row])));
     }
 
     fn try_as_officer(&mut self, action: AccessAction) -> Reply {
@@ -251,8 +252,13 @@ impl Fleet {
     /// Whether the account `subject` may sign in with the first of `names`. The others are in further claims.
     fn signs_in(&mut self, subject: &str, names: &[&str]) -> bool {
         let Caller(by, source) = caller(Role::SelfService, &format!("corp/{}", user(names[0]).name()));
-        let by =
-            Caller(by, source.with_subject(&Subject::new("https://login.corp.example", subject).unwrap()));
+        let by = Caller(
+            by,
+            source.with(Credential::Account {
+                subject: Subject::new("https://login.corp.example", subject).unwrap(),
+                scope: Scope::ALL,
+            }),
+        );
         let action = AccessAction::SignIn(user(names[0]), names[1..].iter().copied().map(user).collect());
         self.try_to(&by, Action::Access(action)) == Reply::AccessChanged
     }

@@ -4,6 +4,7 @@ use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::compliance::mode::{AgentMode, ModeDecision, ModeSubject};
 use strongroom_domain::machines::reported::Code;
 use strongroom_domain::reports::Bundle;
+use strongroom_domain::testing::plain;
 use strongroom_values::words::{
     Cipher, Conversion, FindingKind, MachineType, Protection, Protector, ReasonKind, Status,
 };
@@ -82,7 +83,7 @@ fn a_computer_that_gets_no_unit_or_has_nothing_to_encrypt_does_not_wait() {
     fleet.report(&named("DONE-1"), &[], &[1]);
     let description = Description { model: "Contoso Book".to_owned(), ..Description::default() };
     let row = ImportedMachine { machine: id("CLOUD-1"), description, users: Vec::new() };
-    fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(vec![row]));
+    fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(plain([row])));
     assert_eq!(["LNX-1", "DONE-1", "CLOUD-1"].map(|machine| fleet.waits_for_unit(machine)), [false; 3]);
     // It was only in a list of purchases, and has now joined the domain.
     assert!(fleet.decision("CLOUD-1", "CLOUD-1.corp.example").awaited_group.is_some());

@@ -4,8 +4,9 @@ use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::reports::{AuditedRequest, RecoveryFilter};
+use strongroom_domain::testing::plain;
 use strongroom_trail::line::LINE_MAX_BYTES;
 use strongroom_values::limits::USERS_MAX;
 
@@ -128,7 +129,7 @@ fn an_import_of_users_is_found_by_each_of_its_machines_and_users() {
         description: Description::default(),
         users: vec![user(name)],
     });
-    fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(rows.into()));
+    fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(plain(rows)));
     let imports = |filter: Filter| {
         let is_import = |own: &&AuditRecord| matches!(own.event, AuditEvent::UsersImported { .. });
         records(&fleet, &filter).iter().filter(is_import).count()
@@ -149,8 +150,8 @@ fn the_records_of_a_large_import_fit_into_the_lines_of_an_export() {
         description: Description::default(),
         users: (0..USERS_MAX).map(|own| user(&format!(r"ENGINEERING\{own:x>60}"))).collect(),
     };
-    let rows = (0..MACHINES_PER_ENTRY_MAX).map(row).collect();
-    fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(rows));
+    let rows = (0..MACHINES_PER_ENTRY_MAX).map(row);
+    fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(plain(rows)));
     let mut listed = 0;
     for record in records(&fleet, &Filter::default()) {
         assert!(record.line().len() <= LINE_MAX_BYTES);

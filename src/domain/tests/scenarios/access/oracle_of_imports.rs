@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
 
 use super::*;
 

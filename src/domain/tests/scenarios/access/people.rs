@@ -140,7 +140,10 @@ fn records_carry_the_subject_and_wider_names_and_verify_as_text() {
     fleet.escrow(&named("PC-1"), 1, None);
     let (subject, Caller(plain, source)) =
         (Subject::new("https://login.corp.example", "a b").unwrap(), caller(Role::HelpdeskAdvanced, "lead"));
-    for by in [Caller(plain, source.with_subject(&subject)), caller(Role::HelpdeskAdvanced, "o'neill")] {
+    for by in [
+        Caller(plain, source.with(Credential::Account { subject, scope: Scope::ALL })),
+        caller(Role::HelpdeskAdvanced, "o'neill"),
+    ] {
         let Reply::Revealed(shown) = fleet.run(&by, reveal(1)) else { panic!() };
         let record = AuditRecord::after(&fleet.replica.state, shown.audit_sequence - 1, 1).unwrap().remove(0);
         let text = record.line();

@@ -1,6 +1,6 @@
 //! The next holder of a name, on a machine where the leaver's assignment had ended before the release.
 
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
 
 use super::*;
 

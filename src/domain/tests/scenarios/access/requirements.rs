@@ -5,6 +5,7 @@ use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::reports::census::{Census, MachineLine};
 use strongroom_domain::reports::{Bundle, MachineQuery};
+use strongroom_domain::testing::plain;
 use strongroom_values::requirements::{MayChange, Requirements};
 use strongroom_values::words::{
     Cipher, Conversion, Enforcement, FindingKind, Protection, Protector, Status, TpmState, VolumeKind,
@@ -222,7 +223,7 @@ fn a_device_cannot_choose_its_group_but_an_import_can() {
     for (name, domain, group) in [("", "lab.example", "lab"), ("Kiosk 5", "", "kiosks")] {
         let description = Description { name: name.into(), domain: domain.into(), ..Description::default() };
         let row = ImportedMachine { machine: id("PC-1"), description, users: Vec::new() };
-        fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(vec![row]));
+        fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(plain([row])));
         assert_eq!(fleet.group("PC-1").as_deref(), Some(group));
     }
 }

@@ -4,7 +4,7 @@ use strongroom_domain::access::names::domain_of;
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::SalvagedKey;
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::state::memory::Memory;
 
 use super::*;
@@ -22,8 +22,8 @@ impl Fleet {
     }
 
     fn restore_key(&mut self, number: u128) {
-        let restore = Filing::Correct(Correction::RestoreKey { key_id: key_id(number) });
-        self.run(&caller(Role::Officer, "olga"), Action::Filing(restore, Vec::new()));
+        let restore = Action::Correct(Correction::RestoreKey { key_id: key_id(number) });
+        self.run(&caller(Role::Officer, "olga"), restore);
     }
 
     fn advanced_desk_gets(&self, number: u128) -> bool {
@@ -154,7 +154,7 @@ fn restoring_does_not_release_the_key_of_a_device_that_is_not_authoritative() {
     let mut fleet = Fleet::new();
     fleet.import("PC-1", &[(1, Some(ADA), None)]);
     fleet.escrow(&self_named("PC-1", 1), 2, Some(BEN));
-    let restore = Action::Filing(Filing::Correct(Correction::RestoreKey { key_id: key_id(2) }), Vec::new());
+    let restore = Action::Correct(Correction::RestoreKey { key_id: key_id(2) });
     let reply = fleet.try_to(&caller(Role::Officer, "olga"), restore);
     assert!(matches!(&reply, Reply::Refused(why) if why.to_string().contains("device accept")), "{reply:?}");
     assert_eq!(fleet.gets(ADA), [1]);

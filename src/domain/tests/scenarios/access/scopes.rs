@@ -8,7 +8,7 @@ use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::audit::journal::degraded::{PendingEntries, Situation, judge_approval, judge_reveal};
 use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
 use strongroom_domain::command::RequestExemption;
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::MachineFilter;
 use strongroom_domain::state::cache::Cached;
@@ -31,7 +31,10 @@ fn desk(name: &str, groups: &[&str]) -> Caller {
     let Caller(by, source) = caller(Role::HelpdeskAdvanced, name);
     Caller(
         by,
-        source.with_subject_in(&Subject::new("https://login.corp.example", name).unwrap(), &scope(groups)),
+        source.with(Credential::Account {
+            subject: Subject::new("https://login.corp.example", name).unwrap(),
+            scope: scope(groups),
+        }),
     )
 }
 
@@ -58,13 +61,13 @@ impl Fleet {
         let mut shown = Vec::new();
         for number in 1..=5 {
             let JournalEvent::Reveal(alone) = self.ask_alone(desk, &[], number) else { panic!() };
-            assert!(alone.source.scope().is_none() && alone.source.profile().is_none());
+            assert!(!alone.source.address.contains(" scope=") && !alone.source.address.contains(" profile="));
             match self.try_to(desk, reveal(number)) {
                 Reply::Refused(refusal) => assert_eq!(Some(refusal), alone.denied),
                 _ => shown.extend(alone.was_shown().then_some(number).or_else(|| panic!("{alone:?}"))),
             }
         }
-        let members = desk.1.clone().parsed().members(&self.replica.state).unwrap();
+        let members = desk.1.members(&self.replica.state).unwrap();
         let query = Query { user: Some(user(ADA)), ..Query::default() };
         let found = lookup::find(&members.over(&self.replica.state), &query).unwrap().keys;
         assert_eq!(found.iter().map(|found| found.key.id.0.as_u128()).collect::<Vec<_>>(), shown);
@@ -74,7 +77,7 @@ impl Fleet {
     fn ask_alone(&self, Caller(by, source): &Caller, own: &[JournalEntry], number: u128) -> JournalEvent {
         let asked = RevealRequest { by, key_id: key_id(number), user: None, reason: "x", at: self.now };
         let pending = PendingEntries { own, from_peers: &[] };
-        judge_reveal(&self.replica.state, &pending, &alone(&source.clone().into(), 900), &asked, &mut None)
+        judge_reveal(&self.replica.state, &pending, &alone(&source.clone(), 900), &asked, &mut None)
             .unwrap()
             .unwrap()
     }
@@ -133,7 +136,7 @@ fn an_undo_takes_back_the_unit_that_its_import_gave_but_no_need_of_approvals() {
         assert_eq!(fleet.replica.again(&command), Reply::AccessChanged);
         let machines = vec![id("PC-2"), id("PC-4")];
         let undo = Correction::UndoImport { import: command.request, keys: Vec::new(), machines };
-        (fleet, Action::Filing(Filing::Correct(undo), Vec::new()))
+        (fleet, Action::Correct(undo))
     };
     let (mut fleet, undo) = misplaced("");
     assert_eq!(fleet.shown_to(&berlin), [1, 2, 4]);
@@ -183,7 +186,7 @@ fn only_an_approver_with_the_machine_decides() {
         let decided = judge_approval(
             &fleet.replica.state,
             &pending,
-            &alone(&source.clone().into(), 901),
+            &alone(&source.clone(), 901),
             by,
             fleet.now,
             &decide,
@@ -211,11 +214,8 @@ fn a_profile_has_the_groups_of_its_invitation() {
         assert!(fleet.refusal(&officer, invite(Role::Helpdesk, &[wrong])).contains(wrong));
     }
     let Caller(by, source) = caller(Role::HelpdeskAdvanced, "dana");
-    let dana = Caller(by, source.with_profile(DeviceId::of(&[7; 32])));
-    assert!(
-        dana.1.clone().parsed().scope(&fleet.replica.state).unwrap().is_limited(),
-        "an unknown profile reaches nothing"
-    );
+    let dana = Caller(by, source.with(Credential::Profile(DeviceId::of(&[7; 32]))));
+    assert!(dana.1.scope(&fleet.replica.state).unwrap().is_limited(), "an unknown profile reaches nothing");
     fleet.run(&officer, invite(Role::HelpdeskAdvanced, &["paris"]));
     let redeem = InvitationAction::Redeem { id, public_key: [7; 32], peer_address: String::new() };
     fleet.run(&caller(Role::HelpdeskAdvanced, "dana"), Action::Invitation(redeem));
@@ -287,8 +287,7 @@ fn a_limit_holds_for_its_own_group_and_only_for_desks() {
         (&["berlin", "all"], "all", (true, false)),
         (&[], "berlin", (true, false)),
     ] {
-        let members =
-            desk("bea", groups).1.parsed().members(state).unwrap().narrowed(filter, &policy).unwrap();
+        let members = desk("bea", groups).1.members(state).unwrap().narrowed(filter, &policy).unwrap();
         let found = (members.has(state, &id("PC-2")).unwrap(), members.has_partial_groups());
         assert_eq!(found, expected, "{groups:?} {filter}");
     }

@@ -2,7 +2,8 @@
 
 use proptest::prelude::*;
 use strongroom_domain::access::records::releases::released_at;
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
+use strongroom_domain::testing::plain;
 
 use super::*;
 
@@ -59,7 +60,7 @@ pub(super) fn follow(fleet: &mut Fleet, steps: &[Step], keeps_machines: bool) {
                 let users = vec![user(PEOPLE[person])];
                 let row = ImportedMachine { machine: id("PC-1"), description: Description::default(), users };
                 let command =
-                    fleet.command(&caller(Role::Importer, "import"), Action::ImportMachines(vec![row]));
+                    fleet.command(&caller(Role::Importer, "import"), Action::ImportMachines(plain([row])));
                 fleet.replica.again(&Command { request, ..command });
                 lists.push((request, person));
             }

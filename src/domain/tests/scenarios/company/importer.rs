@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use strongroom_domain::access::names::resolve;
 use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, EscrowAnswer, ImportedKey, Reply};
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::ids::{MachineId, RequestId, Role, Timestamp, UserName};
@@ -112,9 +111,9 @@ pub fn import_one(node: &mut Node, name: &str, users: Vec<UserName>) -> RequestI
 
 fn send_machine(node: &mut Node, file: RequestId, machine: MachineId, users: Vec<UserName>) {
     let row = (ImportedMachine { machine, description: Description::default(), users }, RowNotes::default());
-    node.send_as(file, &importer(), Action::Filing(Filing::ImportMachines(vec![row]), Vec::new()));
+    node.send_as(file, &importer(), Action::ImportMachines(vec![row]));
 }
 
 fn send_key(node: &mut Node, file: RequestId, row: (ImportedKey, RowNotes)) -> Reply {
-    node.send_as(file, &importer(), Action::Filing(Filing::ImportKeys(vec![row]), Vec::new()))
+    node.send_as(file, &importer(), Action::ImportKeys(vec![row]))
 }

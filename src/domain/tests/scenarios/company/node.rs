@@ -9,7 +9,6 @@ use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealReq
 use strongroom_domain::access::names::{domain_by, resolve, sealed_for};
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{missing, salvaged};
-use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{
     Action, Command, Contact, Escrow, EscrowAnswer, Reply, SalvagedKey, UploadOutcome,
 };
@@ -20,7 +19,7 @@ use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineFilter, MachineQuery, ReportKind, lookup};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, ChangeReader};
 use strongroom_domain::state::memory::Memory;
-use strongroom_domain::testing::{escrow, identity, initialize, sealings};
+use strongroom_domain::testing::{SameBytes, escrow, identity, initialize};
 use strongroom_values::ids::{DeviceId, Identity, KeyId, LogPosition, MachineId, RequestId, Role, Timestamp};
 use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::DAY_MS;
@@ -96,7 +95,7 @@ impl Node {
         self.send_as(RequestId(Uuid::from_u128(u128::from(self.index) << 64)), by, action)
     }
 
-    /// Commits a command until it is finished, with the sealings that it asks for.
+    /// Commits a command until it is finished.
     pub fn send_as(&mut self, request: RequestId, by: &Caller, action: Action) -> Reply {
         let source = Source::new(1, "192.0.2.7").with(by.1.clone());
         let mut command = Command { request, at: self.now, by: by.0.clone(), source, action };
@@ -104,24 +103,19 @@ impl Node {
             (self.index, self.now.0) = (self.index + 1, self.now.0 + 1_000);
             command.at = self.now;
             let position = LogPosition { term: 1, index: self.index };
-            let reply = command.apply(&mut self.state, position).unwrap().reply;
+            let reply = command.apply(&mut self.state, position, &SameBytes).unwrap().reply;
             if self.tells_story {
                 let (what, answer) = (summary(&command.action), format!("{reply:?}"));
                 self.tell(format_args!("      {} {what} -> {answer:.170}", by.0.name));
             }
-            let requests = match &reply {
-                Reply::Unfinished => continue,
-                Reply::NeedsSealing(requests) => requests,
-                Reply::EscrowedMany(answers) => match &answers[..] {
-                    [EscrowAnswer::NeedsSealing(requests)] => requests,
-                    _ => return reply,
-                },
+            match &reply {
+                Reply::Unfinished => {}
+                Reply::EscrowedMany(answers) if answers.contains(&EscrowAnswer::Unfinished) => {}
                 Reply::OldDataKey { .. } | Reply::Refused(Refusal::Invalid(_)) => {
                     panic!("no node would propose {command:?}: {reply:?}")
                 }
                 _ => return reply,
-            };
-            command = command.with_sealings(sealings(requests.clone()));
+            }
         }
         panic!("{command:?} does not end");
     }
@@ -246,7 +240,7 @@ fn summary(action: &Action) -> String {
         Action::ConfirmKey(confirm) => format!("confirm key {}", number(confirm.key_id)),
         Action::Access(AccessAction::Label(_)) => "label".to_owned(),
         Action::Access(change) => format!("{change:?}"),
-        Action::Filing(Filing::Correct(correction), _) => format!("{correction:?}"),
+        Action::Correct(correction) => format!("{correction:?}"),
         _ => action.kind().to_owned(),
     }
 }

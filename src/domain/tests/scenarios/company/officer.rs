@@ -7,7 +7,7 @@ use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
 use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::access::records::devices::TrustLevel;
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::command::{Action, Reply, Reveal};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
@@ -51,7 +51,7 @@ pub fn olga() -> Caller {
 }
 
 fn correction(correction: Correction) -> Action {
-    Action::Filing(Filing::Correct(correction), Vec::new())
+    Action::Correct(correction)
 }
 
 impl Company {

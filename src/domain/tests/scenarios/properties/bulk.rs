@@ -4,12 +4,12 @@ use proptest::prelude::*;
 use strongroom_domain::command::{Action, Command, EscrowAnswer, Reply};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::memory::Memory;
-use strongroom_domain::testing::{apply, command};
+use strongroom_domain::testing::{command, plain};
 use strongroom_values::ids::{LogPosition, RequestId, Role, Timestamp};
 use uuid::Uuid;
 
 use super::commands::{batch_of_one_keyring, commands};
-use super::play;
+use super::{apply, play};
 
 /// The state after `commands`.
 fn state_after(commands: &[Command]) -> Memory {
@@ -32,8 +32,8 @@ proptest! {
         let position = LogPosition { term: 1, index: 1_000 };
         let request = RequestId(Uuid::from_u128(u128::MAX - 1));
         let doubled = [batch.clone(), batch.clone()].concat();
-        let single = apply(&mut once, position, &by_importer(request, Action::EscrowMany(batch))).unwrap();
-        let double = apply(&mut twice, position, &by_importer(request, Action::EscrowMany(doubled))).unwrap();
+        let single = apply(&mut once, position, &by_importer(request, Action::ImportKeys(plain(batch))));
+        let double = apply(&mut twice, position, &by_importer(request, Action::ImportKeys(plain(doubled))));
         let (Reply::EscrowedMany(first), Reply::EscrowedMany(both)) = (single, double) else {
             panic!("a batch is refused as a whole");
         };

@@ -10,15 +10,15 @@ use strongroom_domain::audit::journal::{
 };
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::{
-    Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, Contact, DecideExemption, Escrow, ImportedKey,
-    RecoverCluster, RemoveNode, RequestExemption, Reseal, ResealedKey, Reveal, SalvagedKey, SetPolicy,
+    Action, AdmitNode, Command, ConfirmKey, Contact, DecideExemption, Escrow, ImportedKey, RecoverCluster,
+    RemoveNode, RequestExemption, Reseal, ResealedKey, Reveal, SalvagedKey, SetPolicy,
 };
 use strongroom_domain::compliance::{Exemption, ExemptionRuling};
 use strongroom_domain::keys::{KeyHistory, KeyRecord};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::memory::Memory;
-use strongroom_domain::testing::{self, apply, initialize, keyring, node};
+use strongroom_domain::testing::{self, imported, initialize, keyring, node, plain};
 use strongroom_values::ids::{
     ClusterId, Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp,
 };
@@ -76,12 +76,10 @@ fn escrow() -> impl Strategy<Value = Action> {
 }
 
 /// A few escrows, some of them equal or in conflict.
-pub(super) fn batch() -> impl Strategy<Value = Vec<BatchedEscrow>> {
+pub(super) fn batch() -> impl Strategy<Value = Vec<ImportedKey>> {
     vec((0..100_u128, escrow()), 1..8).prop_map(|drawn| {
         let batched = drawn.into_iter().filter_map(|(request, action)| match action {
-            Action::Escrow(escrow) => {
-                Some(BatchedEscrow { request: RequestId(Uuid::from_u128(request)), escrow })
-            }
+            Action::Escrow(escrow) => Some(imported(RequestId(Uuid::from_u128(request)), escrow)),
             _ => None,
         });
         batched.collect()
@@ -89,9 +87,9 @@ pub(super) fn batch() -> impl Strategy<Value = Vec<BatchedEscrow>> {
 }
 
 /// A [batch] as a node makes it: sealed with one keyring, and with unique ids where none were given.
-pub(super) fn batch_of_one_keyring() -> impl Strategy<Value = Vec<BatchedEscrow>> {
+pub(super) fn batch_of_one_keyring() -> impl Strategy<Value = Vec<ImportedKey>> {
     (batch(), 1..4_u32, any::<u64>()).prop_map(|(mut batch, version, drawn)| {
-        for (number, BatchedEscrow { escrow, .. }) in (1_u64..).zip(&mut batch) {
+        for (number, ImportedKey { escrow, .. }) in (1_u64..).zip(&mut batch) {
             if !escrow.key_id_given {
                 escrow.key_id = KeyId(Uuid::from_u64_pair(drawn, number));
             }
@@ -172,7 +170,7 @@ fn import_machines() -> impl Strategy<Value = Action> {
             description: Description { domain, model, ..Description::default() },
             users: users.iter().map(|user| format!(r"CORP\{}", name("u", *user)).parse().unwrap()).collect(),
         };
-        Action::ImportMachines(drawn.into_iter().map(imported).collect())
+        Action::ImportMachines(plain(drawn.into_iter().map(imported)))
     })
 }
 
@@ -367,7 +365,7 @@ fn salvage() -> impl Strategy<Value = Action> {
     let drawn = (batch_of_one_keyring(), 0..20_u64, 0..4_usize, any::<bool>());
     drawn.prop_map(|(batch, index, state, was_seen)| {
         let state = [KeyState::Active, KeyState::Disclosed, KeyState::Pending, KeyState::Retired][state];
-        let salvaged = batch.into_iter().map(|BatchedEscrow { escrow, .. }| {
+        let salvaged = batch.into_iter().map(|ImportedKey { escrow, .. }| {
             let seen_at = (was_seen || state == KeyState::Disclosed).then_some(Timestamp(index));
             let history = (state != KeyState::Active).then_some(KeyHistory {
                 key_id: escrow.key_id,
@@ -417,12 +415,8 @@ fn command() -> impl Strategy<Value = Command> {
         3 => request_exemption(),
         4 => decide_exemption(),
         2 => set_compliance_policy(),
-        3 => batch_of_one_keyring().prop_map(Action::EscrowMany),
-        3 => (batch_of_one_keyring(), proptest::option::of(0..900_u64)).prop_map(|(batch, made_at)| {
-            let imported = batch.into_iter().map(|BatchedEscrow { request, escrow }| {
-                ImportedKey { request, escrow, domain: String::new(), made_at: made_at.map(Timestamp) }
-            });
-            Action::ImportKeys(imported.collect())
+        6 => (batch_of_one_keyring(), proptest::option::of(0..900_u64)).prop_map(|(batch, made_at)| {
+            Action::ImportKeys(plain(batch.into_iter().map(|key| ImportedKey { made_at: made_at.map(Timestamp), ..key })))
         }),
         4 => salvage(),
         1 => (1..3_u128).prop_map(initialize),
@@ -460,11 +454,9 @@ fn entitled_role(action: &Action, drawn: Role) -> Role {
         | Action::Review(_)
         | Action::StoreList(..)
         | Action::Salvage(_) => Role::Node,
-        Action::Escrow(_)
-        | Action::EscrowMany(_)
-        | Action::EscrowPending(_)
-        | Action::ConfirmKey(_)
-        | Action::ImportKeys(_) => Role::Importer,
+        Action::Escrow(_) | Action::EscrowPending(_) | Action::ConfirmKey(_) | Action::ImportKeys(_) => {
+            Role::Importer
+        }
         Action::Reveal(_) if drawn < Role::Importer => Role::Helpdesk,
         Action::Reveal(_) => Role::HelpdeskAdvanced,
         Action::SetPolicy(_)
@@ -473,7 +465,7 @@ fn entitled_role(action: &Action, drawn: Role) -> Role {
         | Action::SetCompliancePolicy(_) => Role::Officer,
         Action::ReportCompliance(_) | Action::NoteContact(_) | Action::ImportMachines(_) => Role::Importer,
         Action::RequestExemption(_) => Role::Helpdesk,
-        Action::Filing(..) => Role::Officer,
+        Action::Correct(_) => Role::Officer,
         _ => drawn,
     }
 }
@@ -488,7 +480,7 @@ pub(crate) fn commands() -> impl Strategy<Value = Vec<Command>> {
                 command.action = as_proposed(&state, command.action.clone());
             }
             let position = LogPosition { term: 1, index: 1 + commands.len() as u64 };
-            apply(&mut state, position, &command).unwrap();
+            super::apply(&mut state, position, &command);
             commands.push(command);
         }
         commands

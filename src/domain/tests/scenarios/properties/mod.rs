@@ -9,11 +9,11 @@ mod rotation;
 
 use proptest::prelude::*;
 use strongroom_domain::audit::{AuditEvent, AuditRecord, Heads, follow};
-use strongroom_domain::command::filing::SealingRequest;
 use strongroom_domain::command::requests::{RequestRow, RequestSlot};
 use strongroom_domain::command::{
     Action, Command, Escrow, EscrowAnswer, Escrowed, ImportOutcome, Reply, SalvageOutcome, UploadOutcome,
 };
+use strongroom_domain::keys::sealer::NoSealer;
 use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
 use strongroom_domain::machines::reported::Merged;
@@ -22,18 +22,23 @@ use strongroom_domain::policy::{self, Operation};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Table;
 use strongroom_domain::state::memory::Memory;
-use strongroom_domain::testing::apply;
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{KeyId, LogPosition, Role};
 use strongroom_values::key_state::KeyState;
 
 use self::commands::commands;
 
+/// These properties are about keys that stay in their places, so a command ends where it would move one. The scenarios
+/// of `access` cover moves.
+fn apply(state: &mut Memory, position: LogPosition, command: &Command) -> Reply {
+    command.apply(state, position, &NoSealer).unwrap().reply
+}
+
 /// Applies `commands` as the entries from `index` on.
 fn play(state: &mut Memory, index: u64, commands: &[Command]) -> Vec<Reply> {
     (index..)
         .zip(commands)
-        .map(|(index, command)| apply(state, LogPosition { term: 1, index }, command).unwrap())
+        .map(|(index, command)| apply(state, LogPosition { term: 1, index }, command))
         .collect()
 }
 
@@ -65,7 +70,7 @@ fn may_follow(rows: &Memory, old: &KeyRecord, new: KeyState, action: &Action) ->
             Action::EscrowPending(_) => old == Pending,
             // The same secret came with an id of its own, or the device reports another key on the volume.
             Action::Escrow(escrow) => escrow.key_id_given && escrow.key_id != key,
-            Action::EscrowMany(_) | Action::ImportKeys(_) | Action::ReportCompliance(_) => true,
+            Action::ImportKeys(_) | Action::ReportCompliance(_) => true,
             _ => false,
         },
         _ => false,
@@ -75,7 +80,7 @@ fn may_follow(rows: &Memory, old: &KeyRecord, new: KeyState, action: &Action) ->
 /// The reply to a repeated command, from the first one. `keys` are the keys in escrow.
 fn repeated(mut reply: Reply, keys: &[KeyRecord]) -> Reply {
     let settle = |escrowed: &mut Escrowed| {
-        (escrowed.already_escrowed, escrowed.keys_left) = (true, None);
+        escrowed.already_escrowed = true;
         // If a batch has one secret under several ids, any of these keys may answer.
         let same = keys.iter().filter(|key| {
             (&key.machine, &key.fingerprint, key.position)
@@ -83,19 +88,12 @@ fn repeated(mut reply: Reply, keys: &[KeyRecord]) -> Reply {
         });
         escrowed.key_id = same.map(|key| key.id).min().unwrap_or(escrowed.key_id);
     };
-    // A key that is not stored yet has the position of the entry that offers it.
-    let forget_positions = |requests: &mut [SealingRequest]| {
-        requests.iter_mut().for_each(|request| request.key.position.index = 0)
-    };
     match &mut reply {
         Reply::Escrowed(escrowed) => settle(escrowed),
-        Reply::NeedsSealing(requests) => forget_positions(requests),
         Reply::EscrowedMany(answers) => {
             for answer in answers {
-                match answer {
-                    EscrowAnswer::Escrowed(escrowed) => settle(escrowed),
-                    EscrowAnswer::NeedsSealing(requests) => forget_positions(requests),
-                    _ => {}
+                if let EscrowAnswer::Escrowed(escrowed) = answer {
+                    settle(escrowed);
                 }
             }
         }
@@ -136,13 +134,9 @@ fn escrows<'a>(command: &'a Command, reply: &Reply) -> Vec<(&'a Escrow, EscrowAn
         (Action::Escrow(escrow) | Action::EscrowPending(escrow), Reply::OldDataKey { current }) => {
             vec![(escrow, EscrowAnswer::OldDataKey { current: *current })]
         }
-        (Action::EscrowMany(batch), Reply::EscrowedMany(answers)) => {
-            assert_eq!(batch.len(), answers.len());
-            batch.iter().map(|one| &one.escrow).zip(answers.iter().cloned()).collect()
-        }
         (Action::ImportKeys(batch), Reply::EscrowedMany(answers)) => {
             assert_eq!(batch.len(), answers.len());
-            batch.iter().map(|one| &one.escrow).zip(answers.iter().cloned()).collect()
+            batch.iter().map(|(one, _)| &one.escrow).zip(answers.iter().cloned()).collect()
         }
         _ => Vec::new(),
     }

@@ -9,7 +9,7 @@ use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::machines::reported::{MachineReport, VolumeReport};
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::testing::{self, TestReplica};
+use strongroom_domain::testing::{self, TestReplica, plain};
 use strongroom_values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 use uuid::Uuid;
 
@@ -116,12 +116,12 @@ impl Requests for TestReplica {
             MachineRequest::Import { key: number, made_at } => self.escrow_as(&name, |machine| {
                 let request = RequestId(Uuid::from_u128(u128::from(*number) << 64));
                 let escrow = escrow(key(*number), machine);
-                Action::ImportKeys(vec![ImportedKey {
+                Action::ImportKeys(plain([ImportedKey {
                     request,
                     escrow,
                     domain: String::new(),
                     made_at: *made_at,
-                }])
+                }]))
             }),
             MachineRequest::Report { keys } => {
                 let keys: Vec<KeyId> = keys.iter().map(|number| key(*number)).collect();

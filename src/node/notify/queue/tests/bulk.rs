@@ -44,6 +44,8 @@ impl Trail {
         let Run { queue, began, elapsed, .. } = &mut self.run;
         for event in events {
             let record = AuditRecord {
+                denial: None,
+                copied: None,
                 sequence: queue.last + 1,
                 previous: [0; 32],
                 at: Timestamp(self.recorded_at.unwrap_or(*elapsed).as_millis().try_into().unwrap()),

@@ -10,6 +10,7 @@ use strongroom_values::ids::LogPosition;
 
 use super::Committed;
 use super::decide::{Rules, decide_by};
+use super::keyring::KeyringCache;
 use strongroom_replication::Replica;
 use strongroom_replication::group_commit::{Batched, GroupCommit};
 use strongroom_replication::sequencer::{Draft, WriteError};
@@ -44,15 +45,16 @@ pub(super) type WriteQueue = GroupCommit<Undecided, Result<Committed, WriteError
 #[derive(Clone)]
 pub(super) struct LogWriter {
     replica: Replica,
+    keyrings: Arc<KeyringCache>,
     rules: Rules,
 }
 
 impl LogWriter {
-    pub fn new(replica: Replica) -> Self {
+    pub fn new(replica: Replica, keyrings: Arc<KeyringCache>) -> Self {
         let rules: Rules = Command::apply;
         #[cfg(test)]
         let rules = tests::RULES.try_with(|other| *other).unwrap_or(rules);
-        Self { replica, rules }
+        Self { replica, keyrings, rules }
     }
 
     /// Starts the duty that writes batches.
@@ -103,11 +105,16 @@ impl LogWriter {
             return Err(WriteError::NotLeader(None));
         }
         let commands = Vec::from_iter(batch.iter().map(|undecided| undecided.command.clone()));
-        let (storage, rules) = (self.replica.storage().clone(), self.rules);
+        let (storage, keyrings, rules) = (self.replica.storage().clone(), self.keyrings.clone(), self.rules);
         let work = move || {
             let Some(view) = storage.state_after(last)? else { return Ok(Draft::Behind) };
-            let (decision, answers) =
-                decide_by(rules, &view, LogPosition { index: last.index + 1, ..last }, &commands)?;
+            let (decision, answers) = decide_by(
+                rules,
+                &keyrings.sealer(),
+                &view,
+                LogPosition { index: last.index + 1, ..last },
+                &commands,
+            )?;
             Ok::<_, StateError>(Draft::Decided(decision, answers))
         };
         let is_short =

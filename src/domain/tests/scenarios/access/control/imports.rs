@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use strongroom_domain::access::approvals::USER_CHANGES_PER_DAY;
 use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::command::EscrowAnswer;
+use strongroom_domain::testing::plain;
 use strongroom_values::deposit::{Renaming, RowNotes};
 
 use super::*;
@@ -19,7 +19,7 @@ fn machines(numbers: Range<u32>, users: impl Fn(u32) -> Vec<UserName>, notes: Ro
         description: Description::default(),
         users: users(number),
     };
-    Action::Filing(Filing::ImportMachines(numbers.map(|number| (row(number), notes)).collect()), Vec::new())
+    Action::ImportMachines(numbers.map(|number| (row(number), notes)).collect())
 }
 
 impl Fleet {
@@ -77,7 +77,7 @@ fn a_key_is_stored_while_its_user_waits_and_goes_to_no_former_user() {
     fleet.import_owners(0..100, "new");
     let escrow = fleet.key("WS-100", "", 1, Some(THIEF));
     let row = ImportedKey { request: RequestId(Uuid::max()), escrow, domain: String::new(), made_at: None };
-    fleet.waits(&importer(), Action::ImportKeys(vec![row.clone()]));
+    fleet.waits(&importer(), Action::ImportKeys(plain([row.clone()])));
     fleet.waits(&importer(), Action::Escrow(fleet.key("WS-101", "", 2, Some(THIEF))));
     let request =
         fleet.waits(&importer(), Action::ReportCompliance(vec![fleet.document("WS-101", &[THIEF], &[2])]));
@@ -92,7 +92,7 @@ fn a_key_is_stored_while_its_user_waits_and_goes_to_no_former_user() {
     fleet.does(&bob(), grant(request));
     fleet.does(
         &importer(),
-        Action::ImportKeys(vec![ImportedKey { request: RequestId(Uuid::from_u128(77)), ..row }]),
+        Action::ImportKeys(plain([ImportedKey { request: RequestId(Uuid::from_u128(77)), ..row }])),
     );
     assert!([1, 4].iter().all(|key| gets(&fleet)[0].contains(key) && !gets(&fleet)[1].contains(key)));
     // The other row had the wrong user.
@@ -113,7 +113,7 @@ fn a_key_without_a_user_waits_in_any_order_of_the_rows_but_no_longer_than_the_re
             made_at: None,
         }
     };
-    fleet.waits(&importer(), Action::ImportKeys(vec![row(1, None), row(2, Some(THIEF))]));
+    fleet.waits(&importer(), Action::ImportKeys(plain([row(1, None), row(2, Some(THIEF))])));
     assert!(fleet.gets(r"CORP\old-100").is_empty());
     fleet.wait(8);
     assert_eq!(fleet.gets(r"CORP\old-100"), [1]);
@@ -143,7 +143,7 @@ fn a_waiting_name_or_unit_guards_the_keys_of_its_import_and_leaves_the_rest_of_i
         MachineLabel::read(id(&format!("WS-{number}")), "", name, &format!("SN-{number}")).in_unit(unit)
     };
     let mut described = machines(100..101, |_| Vec::new(), RowNotes::default());
-    let Action::Filing(Filing::ImportMachines(rows), _) = &mut described else { unreachable!() };
+    let Action::ImportMachines(rows) = &mut described else { unreachable!() };
     rows[0].0.description.domain = "board.example".to_owned();
     let labelled = |labels| Action::Access(AccessAction::Label(labels));
     let ways = [
@@ -182,7 +182,7 @@ fn an_import_makes_many_keys_need_an_approval_only_with_a_second_person() {
     };
     let described = |edit: fn(&mut ImportedMachine)| {
         let mut action = machines(0..130, |_| Vec::new(), RowNotes::default());
-        let Action::Filing(Filing::ImportMachines(rows), _) = &mut action else { unreachable!() };
+        let Action::ImportMachines(rows) = &mut action else { unreachable!() };
         rows.iter_mut().for_each(|(row, _)| edit(row));
         action
     };
@@ -233,7 +233,7 @@ fn an_import_makes_many_keys_need_an_approval_only_with_a_second_person() {
 fn no_earlier_owner_link_or_old_import_makes_many_keys_need_an_approval() {
     let dated = |fleet: &Fleet, day: u32, owner: &str| {
         let mut action = fleet.key_rows(0..130, RowNotes::default(), |_| {});
-        let Action::Filing(Filing::ImportKeys(rows), _) = &mut action else { unreachable!() };
+        let Action::ImportKeys(rows) = &mut action else { unreachable!() };
         for (number, (row, _)) in (0..).zip(rows) {
             row.escrow.key_id = key_id((FIRST_KEY * day + number).into());
             row.escrow.fingerprint.0[9] = day as u8;
@@ -291,24 +291,15 @@ impl Fleet {
                 RequestId(Uuid::from_u128((u128::from(self.replica.index) << 88) + u128::from(number)));
             (ImportedKey { request, escrow, domain: String::new(), made_at: None }, notes)
         };
-        Action::Filing(Filing::ImportKeys(numbers.map(row).collect()), Vec::new())
+        Action::ImportKeys(numbers.map(row).collect())
     }
 
-    /// Imports those rows one by one, with the sealings that they need. Returns the request that the last one waits for.
+    /// Imports those rows one by one. Returns the request that the last one waits for.
     fn import_each(&mut self, notes: RowNotes, change: Edit) -> Option<RequestId> {
         let mut request = None;
         for number in 0..130 {
-            let mut action = self.key_rows(number..number + 1, notes, change);
-            request = loop {
-                let said = self.answer(&importer(), action.clone());
-                if let (Reply::EscrowedMany(all), Action::Filing(_, sealed)) = (&said.reply, &mut action)
-                    && let [EscrowAnswer::NeedsSealing(requests)] = &all[..]
-                {
-                    sealed.extend(sealings(requests.clone()));
-                } else {
-                    break request_in(&said);
-                }
-            };
+            let action = self.key_rows(number..number + 1, notes, change);
+            request = request_in(&self.answer(&importer(), action));
         }
         request
     }
@@ -367,7 +358,7 @@ fn false_earlier_owners_close_many_keys_only_with_a_second_person() {
     let mut fleet = Fleet::controlled();
     let dated = |fleet: &mut Fleet, day: u32, owner: &str| {
         let mut action = fleet.key_rows(0..130, RowNotes::default(), |_| {});
-        let Action::Filing(Filing::ImportKeys(rows), _) = &mut action else { unreachable!() };
+        let Action::ImportKeys(rows) = &mut action else { unreachable!() };
         for (number, (row, _)) in rows.iter_mut().enumerate() {
             row.escrow.user = Some(user(&format!(r"CORP\{owner}-{number}")));
             row.escrow.key_id =
@@ -463,7 +454,7 @@ fn an_import_takes_many_machines_from_a_group_only_with_a_second_person() {
     };
     let by_name = |place: &str| {
         let mut action = machines(0..130, |_| Vec::new(), RowNotes::default());
-        let Action::Filing(Filing::ImportMachines(rows), _) = &mut action else { unreachable!() };
+        let Action::ImportMachines(rows) = &mut action else { unreachable!() };
         rows.iter_mut().for_each(|(row, _)| row.description.name = format!("{place}-{}", row.machine));
         action
     };

@@ -182,7 +182,7 @@ fn beyond_the_daily_limit_a_device_takes_a_key_from_its_user_only_with_a_second_
         .plan(&fleet.replica.state, fleet.next_import(), &details(3, &[ADA]))
         .unwrap();
     let facts = [vec![DeviceFact::Key(key_id(1), Uuid::max())], plan.facts].concat();
-    let action = Action::JoinSources { links: Vec::new(), facts, sealings: Vec::new() };
+    let action = Action::JoinSources { links: Vec::new(), facts };
     let request = fleet.waits(&importer(), action.clone());
     fleet.import("PC-1", &[(3, None, None)]);
     assert_eq!(fleet.gets(KIM), [1, 2], "and no key that comes meanwhile");

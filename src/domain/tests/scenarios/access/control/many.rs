@@ -184,7 +184,7 @@ fn the_approver_sees_the_former_name_of_a_machine_that_an_import_has_renamed() {
     for (number, name) in [(1, "PC-2"), (2, "LAB-1")] {
         let (request, escrow) = (RequestId(Uuid::from_u128(number << 80)), fleet.key(name, "", 9, None));
         let row = ImportedKey { request, escrow, domain: String::new(), made_at: None };
-        let action = Action::Filing(Filing::ImportKeys(vec![(row, notes)]), Vec::new());
+        let action = Action::ImportKeys(vec![(row, notes)]);
         fleet.run(&caller(Role::Importer, "ann"), action);
     }
     fleet.granted(&["PC-1", "LAB-1"]);

@@ -23,11 +23,11 @@ use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
-use strongroom_domain::command::filing::{Correction, Filing};
-use strongroom_domain::command::{Action, Answer, Command, EscrowAnswer};
+use strongroom_domain::command::correction::Correction;
+use strongroom_domain::command::{Action, Answer, Command};
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::testing::sealings;
+use strongroom_domain::testing::SameBytes;
 use strongroom_values::ids::LogPosition;
 
 use super::*;
@@ -56,7 +56,7 @@ fn root() -> Staff {
 }
 
 fn correct(correction: Correction) -> Action {
-    Action::Filing(Filing::Correct(correction), Vec::new())
+    Action::Correct(correction)
 }
 
 fn require(is_on: bool) -> Action {
@@ -111,24 +111,10 @@ impl Fleet {
 
     fn send_as(&mut self, request: RequestId, Staff(by, credential): &Staff, action: Action) -> Answer {
         let source = Source::new(1, "192.0.2.7").with(credential.clone());
-        let takes_sealings = matches!(action, Action::Filing(..));
-        let mut command = Command { request, at: self.now, by: by.clone(), source, action };
-        loop {
-            (self.replica.index, self.now.0) = (self.replica.index + 1, self.now.0 + 1_000);
-            command.at = self.now;
-            let answer = command
-                .apply(&mut self.replica.state, LogPosition { term: 1, index: self.replica.index })
-                .unwrap();
-            let requests = match &answer.reply {
-                Reply::NeedsSealing(requests) => requests,
-                Reply::EscrowedMany(answers) => match &answers[..] {
-                    [EscrowAnswer::NeedsSealing(requests)] if takes_sealings => requests,
-                    _ => return answer,
-                },
-                _ => return answer,
-            };
-            command = command.with_sealings(sealings(requests.clone()));
-        }
+        (self.replica.index, self.now.0) = (self.replica.index + 1, self.now.0 + 1_000);
+        let command = Command { request, at: self.now, by: by.clone(), source, action };
+        let position = LogPosition { term: 1, index: self.replica.index };
+        command.apply(&mut self.replica.state, position, &SameBytes).unwrap()
     }
 
     fn answer(&mut self, by: &Staff, action: Action) -> Answer {

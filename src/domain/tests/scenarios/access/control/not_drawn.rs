@@ -43,7 +43,6 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "ExpireAudit",
             "MoveNode",
             "HandedOverKeys",
-            "IndexSecrets",
             "AdoptAuthority",
             "RegisterNode",
             "Joined",

@@ -6,6 +6,7 @@ use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{ForeseenRow, ImportChanges};
 use strongroom_domain::command::Command;
+use strongroom_domain::testing::plain;
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::refusal::Refusal;
 
@@ -26,7 +27,7 @@ pub(super) fn link(source: &str, machine: &str) -> SourceLink {
 }
 
 pub(super) fn joining(links: Vec<SourceLink>) -> Action {
-    Action::JoinSources { links, facts: Vec::new(), sealings: Vec::new() }
+    Action::JoinSources { links, facts: Vec::new() }
 }
 
 impl Fleet {
@@ -43,7 +44,7 @@ impl Fleet {
     fn join_row(&mut self, import: RequestId, own: SourceLink, row: &RowDetails) -> MachineId {
         let LinkPlan { machine, news, facts, .. } = own.plan(&self.replica.state, import, row).unwrap();
         if news.is_some() || !facts.is_empty() {
-            let action = Action::JoinSources { links: Vec::from_iter(news), facts, sealings: Vec::new() };
+            let action = Action::JoinSources { links: Vec::from_iter(news), facts };
             assert_eq!(self.send_as(import, &importer(), action).reply, Reply::AccessChanged);
         }
         machine.unwrap_or(own.label.machine)
@@ -77,11 +78,7 @@ impl Fleet {
             domain: String::new(),
             made_at: None,
         };
-        self.send_as(
-            import,
-            &importer(),
-            Action::Filing(Filing::ImportKeys(vec![(row, RowNotes::default())]), Vec::new()),
-        );
+        self.send_as(import, &importer(), Action::ImportKeys(vec![(row, RowNotes::default())]));
         self.join_row(import, own, &details);
         import
     }
@@ -95,7 +92,7 @@ impl Fleet {
         let row = ImportedKey { request: self.next_import(), escrow, domain: String::new(), made_at: None };
         let rename = if row.escrow.machine == label.machine { Renaming::Now } else { Renaming::Never };
         let rows = vec![(row, RowNotes { rename, ..RowNotes::default() })];
-        self.send_as(import, &importer(), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
+        self.send_as(import, &importer(), Action::ImportKeys(rows));
     }
 
     /// A file of keys that knows their machine only by `source`.
@@ -106,7 +103,7 @@ impl Fleet {
     pub(super) fn undo_on(&mut self, machine: &str, import: RequestId, keys: &[u128]) {
         let keys = keys.iter().copied().map(key_id).collect();
         let undo = Correction::UndoImport { import, keys, machines: vec![id(machine)] };
-        self.does(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
+        self.does(&importer(), Action::Correct(undo));
     }
 
     /// A file of machines. Returns its import.
@@ -124,7 +121,7 @@ impl Fleet {
             own.label.machine = machine.clone();
         }
         let row = ImportedMachine { machine, description: Description::default(), users };
-        self.send_as(import, &importer(), Action::ImportMachines(vec![row]));
+        self.send_as(import, &importer(), Action::ImportMachines(plain([row])));
         self.join_row(import, own, details);
         import
     }
@@ -369,7 +366,7 @@ fn beyond_the_daily_limit_keys_go_back_and_are_closed_only_with_a_second_person(
     assert_eq!([fleet.gets(KIM), fleet.gets(ADA)], [vec![1], vec![]]);
 
     let undo = Correction::UndoImport { import: wrong, keys: Vec::new(), machines: vec![id("PC-2")] };
-    let request = fleet.waits(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
+    let request = fleet.waits(&importer(), Action::Correct(undo));
     fleet.does(&bob(), grant(request));
     fleet.undo_on("PC-2", wrong, &[]);
     assert_eq!(lookup::key(&fleet.replica.state, key_id(2)).unwrap().unwrap().machine, id(DEVICE));
@@ -387,7 +384,7 @@ fn so_is_a_renamed_record_put_in_doubt() {
         fleet.does(&importer(), joining(vec![link(&source, &format!("WS-{number}"))]));
     }
     let undo = Correction::UndoImport { import: rename, keys: Vec::new(), machines: vec![id("PC-NEW")] };
-    let request = fleet.waits(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
+    let request = fleet.waits(&importer(), Action::Correct(undo));
     assert_eq!(fleet.gets(KIM), [1]);
     fleet.does(&bob(), grant(request));
     fleet.undo_on("PC-NEW", rename, &[]);
@@ -410,7 +407,7 @@ fn a_key_that_joins_a_retired_machine_does_not_bring_it_back() {
     let mut fleet = Fleet::staffed();
     fleet.import_users("PC-1", &[KIM]);
     let retire = Correction::Retire { machine: id("PC-1"), reason: String::new() };
-    fleet.does(&bob(), Action::Filing(Filing::Correct(retire), Vec::new()));
+    fleet.does(&bob(), Action::Correct(retire));
     fleet.import_lone_key(DEVICE, 1);
     fleet.import_host(DEVICE, "PC-1", KIM);
     assert_eq!(lookup::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("PC-1"));
@@ -486,7 +483,7 @@ fn an_import_counts_the_changes_that_were_foreseen() {
     let rows =
         vec![row(1, "old", None), row(2, "new", None), row(3, "old", Some(true)), row(200, "new", None)];
     let (import, Staff(by, credential)) = (RequestId(Uuid::from_u128(5)), importer());
-    let action = Action::Filing(Filing::ImportMachines(rows.clone()), Vec::new());
+    let action = Action::ImportMachines(rows.clone());
     let source = Source::new(1, String::new()).with(credential);
     let command = Command { request: import, at: fleet.now, by, source, action: action.clone() };
     let foreseen = rows.into_iter().map(|(machine, notes)| {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use serde_json::json;
-use strongroom_domain::command::filing::REFILED_PER_ENTRY_MAX;
+use strongroom_domain::command::correction::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use strongroom_domain::machines::reported::VolumeReport;
 use strongroom_domain::policy::document::Policy;
@@ -36,7 +36,7 @@ impl Fleet {
             };
             (key, line.notes)
         };
-        let action = Action::Filing(Filing::ImportKeys(lines.into_iter().map(key).collect()), Vec::new());
+        let action = Action::ImportKeys(lines.into_iter().map(key).collect());
         let command = self.command(&caller(Role::Importer, "import"), action);
         let Reply::EscrowedMany(answers) = self.replica.again(&Command { request: import, ..command }) else {
             panic!()

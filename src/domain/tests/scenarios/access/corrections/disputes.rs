@@ -1,6 +1,7 @@
 //! Two secrets for one id, and one secret under two ids.
 
 use strongroom_domain::apply::DISPUTED_MAX;
+use strongroom_domain::testing::plain;
 
 use super::*;
 
@@ -129,7 +130,7 @@ fn a_device_takes_over_the_imported_key_with_its_own_name_for_the_volume() {
             domain: String::new(),
             made_at: None,
         };
-        fleet.run(&caller(Role::Importer, "import"), Action::ImportKeys(vec![key]));
+        fleet.run(&caller(Role::Importer, "import"), Action::ImportKeys(plain([key])));
         let own = Escrow { key_id_given, ..fleet.offer("PC-1", if key_id_given { 1 } else { 5 }, 1, None) };
         let Reply::Escrowed(kept) = fleet.run(&laptop, Action::Escrow(own)) else { panic!() };
         assert_eq!((kept.key_id, kept.volume.as_str()), (key_id(1), "C:"));

@@ -358,8 +358,7 @@ fn a_list_of_machines_retires_one_and_brings_it_back() {
             users: vec![user(ADA)],
         };
         let rows = vec![(row, RowNotes { is_retired: Some(is_retired), ..RowNotes::default() })];
-        fleet
-            .run(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportMachines(rows), Vec::new()));
+        fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(rows));
         assert_eq!((fleet.access("PC-1").life.retirement().is_some(), fleet.gets(ADA)), (is_retired, keys));
     }
 }

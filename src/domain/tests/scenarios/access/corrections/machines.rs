@@ -1,8 +1,8 @@
 //! Machines are renamed, merged, retired and lost.
 
-use strongroom_domain::command::filing::REFILED_PER_ENTRY_MAX;
+use strongroom_domain::command::correction::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::compliance::agent_record::AgentRecord;
-use strongroom_domain::testing::{apply, sealings};
+use strongroom_domain::testing::apply;
 use strongroom_values::ids::LogPosition;
 
 use super::*;
@@ -47,16 +47,8 @@ fn a_merge_that_stops_halfway_gives_nobody_a_withheld_key_and_goes_on() {
     let stranger = self_named("PC-1", 1);
     (2..=REFILED_PER_ENTRY_MAX as u128 + 5).for_each(|key| fleet.escrow(&stranger, key, None));
     let merge = Correction::Merge { machine: id("PC-1"), into: id("PC-2") };
-    let mut command =
-        fleet.command(&officer("olga"), Action::Filing(Filing::Correct(merge.clone()), Vec::new()));
-    for _ in 0..2 {
-        let Ok(Reply::NeedsSealing(requests)) =
-            apply(&mut fleet.replica.state, LogPosition::default(), &command)
-        else {
-            panic!()
-        };
-        command = command.with_sealings(sealings(requests));
-    }
+    let command = fleet.command(&officer("olga"), Action::Correct(merge.clone()));
+    assert_eq!(apply(&mut fleet.replica.state, LogPosition::default(), &command).unwrap(), Reply::Unfinished);
     assert_eq!((fleet.counted().len(), fleet.secrets_for(BEN)), (2, vec![1, 500]));
     fleet.set_policy(r#"{"approval": {"machines": ["PC-1"]}}"#);
     assert!(fleet.needs_approval(1));

@@ -11,7 +11,7 @@ mod row_order;
 
 use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::command::EscrowAnswer;
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
@@ -96,7 +96,7 @@ impl Fleet {
             domain: String::new(),
             made_at: line.days_old.map(|days| Timestamp((2_000 - days) * DAY_MS)),
         };
-        let action = Action::Filing(Filing::ImportKeys(vec![(key, line.notes)]), Vec::new());
+        let action = Action::ImportKeys(vec![(key, line.notes)]);
         let command = self.command(&caller(Role::Importer, "import"), action);
         let Reply::EscrowedMany(mut answers) = self.replica.again(&Command { request: import, ..command })
         else {
@@ -106,7 +106,7 @@ impl Fleet {
     }
 
     fn try_correct(&mut self, by: &Caller, correction: Correction) -> Reply {
-        self.try_to(by, Action::Filing(Filing::Correct(correction), Vec::new()))
+        self.try_to(by, Action::Correct(correction))
     }
 
     #[track_caller]

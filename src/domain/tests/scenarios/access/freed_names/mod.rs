@@ -13,7 +13,7 @@ mod undone;
 use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{missing, salvaged};
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::salvage::LostChange;
 use strongroom_domain::state::memory::Memory;
@@ -152,7 +152,7 @@ fn place_of(fleet: &Fleet, key: u128) -> Option<MachineId> {
 }
 
 fn correct(fleet: &mut Fleet, correction: Correction) {
-    fleet.try_to(&caller(Role::Officer, "olga"), Action::Filing(Filing::Correct(correction), Vec::new()));
+    fleet.try_to(&caller(Role::Officer, "olga"), Action::Correct(correction));
 }
 
 /// The undo of the last import that has named the computer.
@@ -181,7 +181,7 @@ fn import_escrow(fleet: &mut Fleet, escrow: Escrow, notes: RowNotes) {
     let request = RequestId(Uuid::from_u128(u128::MAX - u128::from(fleet.replica.index)));
     let row = ImportedKey { request, escrow, domain: String::new(), made_at: None };
     let rows = vec![(row, notes)];
-    fleet.try_to(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
+    fleet.try_to(&caller(Role::Importer, "import"), Action::ImportKeys(rows));
 }
 
 /// The cluster may refuse a step.

@@ -6,6 +6,7 @@ use proptest::sample::select;
 use strongroom_domain::salvage::{HANDED_OVER_MAX, HandedOver};
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::testing::{SameBytes, plain};
 use strongroom_values::ids::LogPosition;
 
 use super::*;
@@ -194,10 +195,10 @@ fn an_import_counts_again_if_it_runs_after_its_repeated_undo() {
     let row =
         ImportedMachine { machine: id("PC-1"), description: Description::default(), users: vec![user(BEN)] };
     let mut command =
-        story.fleet.command(&caller(Role::Importer, "import"), Action::ImportMachines(vec![row]));
+        story.fleet.command(&caller(Role::Importer, "import"), Action::ImportMachines(plain([row])));
     command.request = import;
     let position = LogPosition { term: 2, index: story.fleet.replica.index };
-    command.apply(&mut story.fleet.replica.state, position).unwrap();
+    command.apply(&mut story.fleet.replica.state, position, &SameBytes).unwrap();
     assert_eq!(story.then(&[])[2], [9]);
 }
 

@@ -28,8 +28,7 @@ impl Story {
         let escrow = self.fleet.key("PC-1", "", key.into(), Some(owner));
         let row = ImportedKey { request, escrow, domain: String::new(), made_at: Some(Timestamp(key)) };
         let rows = vec![(row, RowNotes { overrules, ..RowNotes::default() })];
-        self.fleet
-            .run(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
+        self.fleet.run(&caller(Role::Importer, "import"), Action::ImportKeys(rows));
         last_import(self)
     }
 

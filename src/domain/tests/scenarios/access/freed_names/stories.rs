@@ -1,9 +1,9 @@
 //! Single stories, with the keys that each user gets.
 
 use strongroom_domain::access::records::renames::LOST_RENAMES_MAX;
-use strongroom_domain::command::filing::REFILED_PER_ENTRY_MAX;
+use strongroom_domain::command::correction::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::salvage::Change;
-use strongroom_domain::testing::sealings;
+use strongroom_domain::testing::apply;
 use strongroom_values::ids::LogPosition;
 
 use super::*;
@@ -172,14 +172,12 @@ fn a_merge_that_stops_halfway_keeps_the_doubt() {
         story.then(&[Key("PC-1", 1, None), List("OLD", CARL)]);
         let fleet = &mut story.fleet;
         (0..REFILED_PER_ENTRY_MAX as u128).for_each(|key| fleet.import("PC-1", &[(100 + key, None, None)]));
-        let merge = Filing::Correct(Correction::Merge { machine: id("PC-1"), into: id("OLD") });
-        let mut command = fleet.command(&caller(Role::Officer, "olga"), Action::Filing(merge, Vec::new()));
-        for _ in 0..2 {
-            let reply =
-                strongroom_domain::testing::apply(&mut fleet.replica.state, LogPosition::default(), &command);
-            let Ok(Reply::NeedsSealing(requests)) = reply else { panic!("{reply:?}") };
-            command = command.with_sealings(sealings(requests));
-        }
+        let merge = Action::Correct(Correction::Merge { machine: id("PC-1"), into: id("OLD") });
+        let command = fleet.command(&caller(Role::Officer, "olga"), merge);
+        assert_eq!(
+            apply(&mut fleet.replica.state, LogPosition::default(), &command).unwrap(),
+            Reply::Unfinished
+        );
         assert_eq!(lookup::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("OLD"));
         assert_eq!(story.then(after)[1], NOTHING);
     }

@@ -3,7 +3,7 @@
 
 use strongroom_domain::access::records::assignments::EndCause;
 use strongroom_domain::access::{Cause, Problem};
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
 
 use super::*;
 

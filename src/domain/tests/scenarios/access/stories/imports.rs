@@ -1,6 +1,6 @@
 //! The device knows better than an import, and a renamed PC stays one machine.
 
-use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::command::correction::Correction;
 use strongroom_values::deposit::RowNotes;
 
 use super::*;
@@ -100,7 +100,7 @@ fn what_the_real_device_has_settles_the_imported_history() {
         (key, RowNotes { is_disclosed, ..RowNotes::default() })
     };
     let rows = vec![row(8, 700, true), row(1, 100, false)];
-    fleet.run(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
+    fleet.run(&caller(Role::Importer, "import"), Action::ImportKeys(rows));
     fleet.install(2);
     assert_eq!(fleet.state_of(8), KeyState::Disclosed, "a stranger settles nothing");
     let pc = fleet.install(1);

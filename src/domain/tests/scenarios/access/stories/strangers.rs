@@ -2,7 +2,7 @@
 
 use strongroom_domain::access::credentials::enrolment::is_enrolled;
 use strongroom_domain::access::records::devices::DEVICES_MAX;
-use strongroom_domain::command::filing::Correction;
+use strongroom_domain::command::correction::Correction;
 
 use super::*;
 

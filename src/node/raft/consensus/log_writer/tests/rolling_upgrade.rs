@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use strongroom_client::{Client, Deposit};
 use strongroom_domain::command::{Answer, Command, Reply};
 use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::sealer::Sealer;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{RowsExt as _, State, StateError, StateExt as _};
 use strongroom_store::directory::DataDir;
@@ -49,8 +50,9 @@ fn later_rules(
     command: &Command,
     state: &mut dyn State,
     position: LogPosition,
+    sealer: &dyn Sealer,
 ) -> Result<Answer, StateError> {
-    let answer = command.apply(state, position)?;
+    let answer = command.apply(state, position, sealer)?;
     if let Reply::Escrowed(escrowed) = &answer.reply
         && escrowed.position == position
     {

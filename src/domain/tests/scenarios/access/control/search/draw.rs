@@ -5,12 +5,11 @@ use strongroom_domain::access::matching::sources::SourceLink;
 use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
 use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use strongroom_domain::access::records::listings::{DeviceFact, Listing, Tie};
-use strongroom_domain::command::{
-    AdmitNode, BatchedEscrow, DecideExemption, RemoveNode, RequestExemption, SalvagedKey,
-};
+use strongroom_domain::command::{AdmitNode, DecideExemption, RemoveNode, RequestExemption, SalvagedKey};
 use strongroom_domain::compliance::ExemptionRuling;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::salvage::LostChange;
+use strongroom_domain::testing::plain;
 use strongroom_values::deposit::{Renaming, RowNotes};
 
 use super::*;
@@ -98,7 +97,6 @@ impl Search {
         let change = |change| access(AccessAction::Change(machine.clone(), change));
         let invitation = |action| Action::Invitation(action);
         let enrolment = |action| Action::Enrolment(action);
-        let filing = |filing| Action::Filing(filing, Vec::new());
         let subject = Subject::new("https://login.corp.example", "eve").unwrap();
         let account = Staff(
             identity(Role::SelfService, "corp/eve"),
@@ -223,15 +221,13 @@ impl Search {
                 }),
             ),
             (&sender, Action::Escrow(escrow.clone())),
-            (&sender, Action::EscrowPending(escrow.clone())),
-            (&sender, filing(Filing::Escrow(escrow.clone(), KeyState::Active))),
+            (&sender, Action::EscrowPending(escrow)),
             (&sender, Action::ConfirmKey(ConfirmKey { machine: own.clone(), key_id })),
             (&sender, Action::ReportCompliance(vec![report])),
-            (&importer, Action::EscrowMany(vec![BatchedEscrow { request, escrow }])),
-            (&importer, Action::ImportKeys(vec![imported.clone()])),
-            (&importer, filing(Filing::ImportKeys(vec![(imported, notes)]))),
-            (&importer, Action::ImportMachines(vec![row.clone()])),
-            (&importer, filing(Filing::ImportMachines(vec![(row, notes)]))),
+            (&importer, Action::ImportKeys(plain([imported.clone()]))),
+            (&importer, Action::ImportKeys(vec![(imported, notes)])),
+            (&importer, Action::ImportMachines(plain([row.clone()]))),
+            (&importer, Action::ImportMachines(vec![(row, notes)])),
             (&importer, access(AccessAction::Label(vec![label.clone()]))),
             (
                 &importer,
@@ -249,7 +245,6 @@ impl Search {
                             Listing::new(Uuid::max(), &[], None, Tie::Own),
                         ),
                     ],
-                    sealings: Vec::new(),
                 },
             ),
             (&importer, people),

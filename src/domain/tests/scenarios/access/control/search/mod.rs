@@ -197,7 +197,6 @@ fn one_person_with_all_roles_gets_around_no_guard() {
         variants_of::<Action>(),
         variants_of::<AccessAction>(),
         variants_of::<MachineChange>(),
-        variants_of::<Filing>(),
         variants_of::<Correction>(),
         variants_of::<InvitationAction>(),
         variants_of::<EnrolmentAction>(),

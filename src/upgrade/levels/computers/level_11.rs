@@ -1,19 +1,18 @@
-//! Converts the plain list of users that releases before 0.2.0 stored into assignments. A computer is converted
-//! whenever it is read, until its first change stores the result. So the upgrade needs no pass over all computers.
+//! Converts the plain list of users that releases before 0.2.0 stored into assignments.
 //!
 //! Those releases stored when a user was last seen, but not which source named the user. The source is inferred.
 
 use strongroom_values::ids::{Identity, Role, Timestamp};
 
-use crate::access::credentials::enrolment::devices_of;
-use crate::access::records::assignments::{AssignedBy, Assignment};
-use crate::access::records::drives::{SystemVolume, system_volume_of};
-use crate::access::records::machine_access::MachineAccess;
-use crate::cluster;
-use crate::keys::rotation::keys_of;
-use crate::keys::sources::UNRECORDED;
-use crate::machines::{MachineRecord, lookup};
-use crate::state::{Rows, StateError};
+use strongroom_domain::access::credentials::enrolment::devices_of;
+use strongroom_domain::access::records::assignments::{AssignedBy, Assignment};
+use strongroom_domain::access::records::drives::{SystemVolume, system_volume_of};
+use strongroom_domain::access::records::machine_access::MachineAccess;
+use strongroom_domain::cluster;
+use strongroom_domain::keys::rotation::keys_of;
+use strongroom_domain::keys::sources::UNRECORDED;
+use strongroom_domain::machines::{MachineRecord, lookup};
+use strongroom_domain::state::{Rows, StateError};
 
 /// The time that older releases gave to users who were imported from a table of computers.
 const NEVER_SEEN: Timestamp = Timestamp(0);

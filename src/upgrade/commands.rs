@@ -1,0 +1,190 @@
+//! Makes today's commands of those in the log of an earlier release.
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::{Credential, RecordedSource, Source, Subject};
+use strongroom_domain::access::matching::sources::SourceLink;
+use strongroom_domain::access::records::listings::DeviceFact;
+use strongroom_domain::apply::with_new_sealing;
+use strongroom_domain::cluster::KeyringRecord;
+use strongroom_domain::command::correction::Correction;
+use strongroom_domain::command::{Action, Command, Escrow, ImportedKey, Reply, ResealedKey};
+use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::sealer::{KeyPlace, Resealed, Sealer, Sealing};
+use strongroom_domain::state::{State, StateError};
+use strongroom_store::format::FormatError;
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{DeviceId, Identity, LogPosition, RequestId, Timestamp};
+use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::key_state::KeyState;
+
+use crate::old;
+
+/// A command of an earlier release.
+#[derive(Debug)]
+pub(crate) struct OldCommand {
+    pub command: Command,
+    /// `None` if the node would not have sent it again with any.
+    pub sealings: Option<Sealings>,
+}
+
+/// The plain record of a command.
+#[derive(Deserialize)]
+struct PlainCommand<A> {
+    request: RequestId,
+    at: Timestamp,
+    by: Identity,
+    source: RecordedSource,
+    action: (Option<FurtherFields>, A),
+}
+
+/// What a command has from level 13 on.
+#[derive(Deserialize)]
+struct FurtherFields {
+    credential: Credential,
+}
+
+/// The actions that have another shape today. All others have kept their names and fields.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(serde::Serialize))]
+pub(crate) enum Replaced {
+    EscrowMany(Vec<BatchedEscrow>),
+    ImportMachines(Vec<ImportedMachine>),
+    ImportKeys(Vec<ImportedKey>),
+    Filing(Filing, Sealings),
+    JoinSources {
+        links: Vec<SourceLink>,
+        #[serde(default)]
+        facts: Vec<DeviceFact>,
+        sealings: Sealings,
+    },
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(serde::Serialize))]
+pub(crate) struct BatchedEscrow {
+    pub request: RequestId,
+    pub escrow: Escrow,
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(serde::Serialize))]
+pub(crate) enum Filing {
+    Escrow(Escrow, KeyState),
+    ImportKeys(Vec<(ImportedKey, RowNotes)>),
+    ImportMachines(Vec<(ImportedMachine, RowNotes)>),
+    Correct(Correction),
+    IndexSecrets,
+}
+
+impl OldCommand {
+    /// Executes it by today's rules.
+    pub fn apply(&self, state: &mut dyn State, position: LogPosition) -> Result<Reply, StateError> {
+        Ok(self.command.apply(state, position, self)?.reply)
+    }
+
+    /// `None` for a step of an old migration, which the upgrade has finished by itself.
+    pub fn decode(bytes: &[u8]) -> Result<Option<Self>, FormatError> {
+        decode_as(bytes, Replaced::action).or_else(|_| decode_as(bytes, |same| Some((same, None))))
+    }
+}
+
+fn decode_as<A: DeserializeOwned>(
+    bytes: &[u8],
+    action_of: impl FnOnce(A) -> Option<(Action, Option<Sealings>)>,
+) -> Result<Option<OldCommand>, FormatError> {
+    let PlainCommand { request, at, by, source, action: (fields, action) } = old::decode("Command", bytes)?;
+    let source = match fields {
+        Some(FurtherFields { credential }) => Source::new(source.node, source.address).with(credential),
+        None => with_credential_in_address(&source),
+    };
+    Ok(action_of(action).map(|(action, sealings)| OldCommand {
+        command: Command { request, at, by, source, action },
+        sealings,
+    }))
+}
+
+/// Up to level 12, the credential is text behind the caller's address. A text that names none stays a part of that.
+fn with_credential_in_address(source: &RecordedSource) -> Source {
+    let (address, text) = source.address.split_once(' ').unwrap_or((&source.address, ""));
+    // The subject comes last, because it may contain anything.
+    let (scope, text) = text.strip_prefix("scope=").map_or((None, text), |text| {
+        text.split_once(' ').map_or((Some(text), ""), |(scope, rest)| (Some(scope), rest))
+    });
+    let id = |mark| text.strip_prefix(mark)?.parse().ok().map(DeviceId);
+    let credential = match (id("device="), id("profile="), text.strip_prefix("subject="), scope) {
+        (None, None, None, None) => return Source::new(source.node, &source.address),
+        (Some(device), ..) => Credential::Device(device),
+        (_, Some(profile), ..) => Credential::Profile(profile),
+        (.., subject, scope) => Credential::Account {
+            subject: Subject(subject.unwrap_or_default().to_owned()),
+            scope: Scope::stated(scope),
+        },
+    };
+    Source::new(source.node, address).with(credential)
+}
+
+impl Replaced {
+    pub fn action(self) -> Option<(Action, Option<Sealings>)> {
+        fn without_notes<T>(rows: impl IntoIterator<Item = T>) -> Vec<(T, RowNotes)> {
+            rows.into_iter().map(|row| (row, RowNotes::default())).collect()
+        }
+        let imported = |BatchedEscrow { request, escrow }| ImportedKey {
+            request,
+            escrow,
+            domain: String::new(),
+            made_at: None,
+        };
+        let action = match self {
+            Self::EscrowMany(keys) => Action::ImportKeys(without_notes(keys.into_iter().map(imported))),
+            Self::ImportMachines(machines) => Action::ImportMachines(without_notes(machines)),
+            Self::ImportKeys(keys) => Action::ImportKeys(without_notes(keys)),
+            Self::Filing(filing, sealings) => return Some((filing.action()?, Some(sealings))),
+            Self::JoinSources { links, facts, sealings } => {
+                return Some((Action::JoinSources { links, facts }, Some(sealings)));
+            }
+        };
+        Some((action, None))
+    }
+}
+
+impl Filing {
+    pub fn action(self) -> Option<Action> {
+        Some(match self {
+            Self::Escrow(escrow, KeyState::Pending) => Action::EscrowPending(escrow),
+            Self::Escrow(escrow, _) => Action::Escrow(escrow),
+            Self::ImportKeys(keys) => Action::ImportKeys(keys),
+            Self::ImportMachines(machines) => Action::ImportMachines(machines),
+            Self::Correct(correction) => Action::Correct(correction),
+            Self::IndexSecrets => return None,
+        })
+    }
+}
+
+/// The keys that a command moves, sealed for their next places. The rules of earlier releases asked for those, and the
+/// node sent the command again with them. So the log has all that it takes to move them again, without the keyring.
+#[derive(Debug, Deserialize)]
+#[serde(transparent)]
+#[cfg_attr(test, derive(serde::Serialize))]
+pub(crate) struct Sealings(pub Vec<SealedCopy>);
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(serde::Serialize))]
+pub(crate) struct SealedCopy {
+    pub key: ResealedKey,
+    pub to: KeyPlace,
+}
+
+impl Sealer for OldCommand {
+    fn seal(&self, keyring: &KeyringRecord, moves: &[(&KeyRecord, KeyPlace)]) -> Result<Sealing, StateError> {
+        let resealed = |(key, to): &(&KeyRecord, KeyPlace)| {
+            let copies = self.sealings.iter().flat_map(|sealings| &sealings.0);
+            let mut copies = copies.filter(|copy| copy.to == *to && copy.key.key_id == key.id);
+            let KeyRecord { sealed, sealed_package, .. } = copies
+                .find_map(|copy| with_new_sealing((*key).clone(), &copy.key, keyring.current_key_version))?;
+            Some(Resealed { sealed, sealed_package })
+        };
+        Ok(moves.iter().map(resealed).collect::<Option<_>>().map_or(Sealing::Later, Sealing::Done))
+    }
+}
