@@ -5,7 +5,8 @@ use std::process::Output;
 use strongroom_testing::{TestCluster, deposit, key, one_node, program, run, without_settings};
 
 fn example(test: &TestCluster, name: &str, profile: &str, arguments: &[&str], input: &str) -> Output {
-    let path = program().with_file_name("examples").join(name);
+    let folder = std::env::var_os("STRONGROOM_EXAMPLES");
+    let path = folder.map_or_else(|| program().with_file_name("examples"), Into::into).join(name);
     assert!(path.exists(), "run `cargo build --examples`, or use tests/nodes/run");
     let layout = test.cluster.layout();
     let mut command = without_settings(path);
