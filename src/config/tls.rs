@@ -18,7 +18,7 @@ pub struct TlsFiles {
     /// The private key; empty if the cluster issues the certificate.
     #[serde(skip_serializing_if = "is_empty")]
     pub key: PathBuf,
-    /// Revocation lists, if any.
+    /// The file of revocation lists, which must exist. Without it, a node uses `crl.pem` beside `ca` if that exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crl: Option<PathBuf>,
 }

@@ -17,14 +17,13 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_protocol::tls::WebCertificate;
-use strongroom_protocol::tls::ca::CRL_FILE;
 use strongroom_util::net;
 use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::HOUR_MS;
 
 use crate::service::failing::{
-    DIRECTORY_IMPORT, NAME_RESOLUTION, PORTAL_CERTIFICATE, REVOCATION_FILE, SIGN_IN_SETTINGS, START_FILES,
+    DIRECTORY_IMPORT, NAME_RESOLUTION, PORTAL_CERTIFICATE, SIGN_IN_SETTINGS, START_FILES,
 };
 use crate::service::{Service, now};
 use strongroom_duties::{Duties, Failure, Schedule};
@@ -38,8 +37,6 @@ pub(super) struct Checks {
     addresses_file: PathBuf,
     /// `host:port` of each domain controller.
     controllers: Vec<String>,
-    /// Where the manual puts revocation lists, if no setting names a file for them.
-    unused_list: Option<PathBuf>,
     /// The files that the node has read once, at its start.
     start_files: Vec<PathBuf>,
     pub portal_certificate: Option<Arc<WebCertificate>>,
@@ -50,27 +47,6 @@ pub(super) struct Checks {
 /// The file with the last good IP addresses of the members and the domain controllers.
 pub(super) fn addresses_file(config: &Config) -> PathBuf {
     config.data_dir.join("addresses")
-}
-
-fn unused_list(config: &Config) -> Option<PathBuf> {
-    let path = config.tls.ca.with_file_name(CRL_FILE);
-    let is_for_check_ins =
-        config.web.as_ref().is_some_and(|web| web.checkin.device_crl.as_ref() == Some(&path));
-    (config.tls.crl.is_none() && !is_for_check_ins).then_some(path)
-}
-
-/// The warning about a file of revocation lists that no setting names.
-pub(super) fn unused_list_warning(config: &Config) -> Option<String> {
-    warning_if_present(unused_list(config))
-}
-
-fn warning_if_present(unused_list: Option<PathBuf>) -> Option<String> {
-    let path = unused_list.filter(|path| path.exists())?;
-    Some(format!(
-        "the certificate revocation list {} is not in use, because tls.crl is not set. Set tls.crl to this \
-         file to use it",
-        path.display()
-    ))
 }
 
 impl Checks {
@@ -87,7 +63,6 @@ impl Checks {
             start_files: [identity, directory_ca, provider_ca].into_iter().flatten().cloned().collect(),
             addresses_file: addresses_file(config),
             controllers: controllers.map(|url| address_of(url).to_owned()).collect(),
-            unused_list: unused_list(config),
             portal_certificate,
             ignored: Vec::new(),
         }
@@ -106,9 +81,6 @@ impl Checks {
             };
         start(NAME_RESOLUTION, |checks, service| Box::pin(checks.names(service)));
         start(START_FILES, |checks, _| Box::pin(checks.start_files()));
-        if self.unused_list.is_some() {
-            start(REVOCATION_FILE, |checks, _| Box::pin(checks.revocation_file()));
-        }
         if self.portal_certificate.is_some() {
             start(PORTAL_CERTIFICATE, |checks, _| Box::pin(checks.portal_certificate()));
         }
@@ -149,11 +121,6 @@ impl Checks {
                 path.display()
             )
         }))
-    }
-
-    async fn revocation_file(&self) -> Result<(), Failure> {
-        let path = self.unused_list.clone();
-        lasting(spawn_blocking(move || warning_if_present(path)).await.unwrap_or_default())
     }
 
     async fn portal_certificate(&self) -> Result<(), Failure> {

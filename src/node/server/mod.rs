@@ -32,7 +32,8 @@ use strongroom_config::{Config, DirectorySettings, NodeLimits, TrustedProxies};
 use strongroom_domain::access::credentials::source::{Credential, Source};
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Initialize, Reply};
-use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, WebTls};
+use strongroom_protocol::tls::ca::CRL_FILE;
+use strongroom_protocol::tls::{RevocationFile, Tls, TlsError, TlsPaths, WebTls};
 use strongroom_replication::ReplicaOptions;
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::log::LogOptions;
@@ -231,13 +232,14 @@ fn member(config: &Config, directory: &DataDir) -> Member {
     }
 }
 
-/// The files with a node's credentials.
+/// The files with a node's credentials. Without `tls.crl`, a revocation list beside the CA counts as soon as it exists.
 fn tls_paths(config: &Config) -> TlsPaths {
+    let beside_ca = || RevocationFile::Optional(config.tls.ca.with_file_name(CRL_FILE));
     TlsPaths {
         ca: config.tls.ca.clone(),
         cert: config.tls.cert.clone(),
         key: config.tls.key.clone(),
-        crl: config.tls.crl.clone().into(),
+        crl: config.tls.crl.clone().map_or_else(beside_ca, RevocationFile::Required),
     }
 }
 

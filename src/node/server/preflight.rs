@@ -55,9 +55,6 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
             findings.node_key(config, directory.is_some_and(|directory| directory.has_log));
         }
     }
-    if let Some(text) = super::checks::unused_list_warning(config) {
-        findings.warn("tls.crl", sentence(&text));
-    }
     // Not a problem here, because the start has more to say if the data directory is that of an old release.
     if config.upgrade.feature_level() < FeatureLevel::FIRST {
         let first = FeatureLevel::FIRST;
@@ -128,7 +125,7 @@ impl Findings {
         let Err(ServerError::Tls(error)) = super::credential::load(config, &NodeKey::generate()) else {
             return;
         };
-        let is_list = matches!(&error, TlsError::File { path, .. } | TlsError::Unusable { path, .. } if Some(path) == config.tls.crl.as_ref());
+        let is_list = matches!(&error, TlsError::File { path, .. } | TlsError::Unusable { path, .. } if Some(path.as_path()) == tls_paths(config).crl.path());
         let field = if is_list { "tls.crl" } else { "tls.ca" };
         if is_known(field) {
             self.refuse(field, sentence(&chain(&error)));
@@ -166,12 +163,13 @@ impl Findings {
                 self.warn(field, sentence(&advice));
             }
         }
-        if config.tls.crl.is_none() {
-            self.warn(
-                "tls.crl",
+        if let Some(path) = tls_paths(config).crl.path().filter(|path| !path.exists()) {
+            let text = format!(
                 "No certificate revocation list is configured, so this node knows only the revocations that \
-                 other nodes have stored. Set tls.crl to your CA's list.",
+                 other nodes have stored. Copy your CA's list to {}.",
+                path.display()
             );
+            self.warn("tls.crl", text);
         }
     }
 

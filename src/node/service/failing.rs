@@ -14,7 +14,6 @@ pub(crate) const DIRECTORY_IMPORT: &str = "directory-import";
 pub(crate) const IDENTITY_PROVIDER: &str = "identity-provider";
 pub(crate) const NAME_RESOLUTION: &str = "name-resolution";
 pub(crate) const PORTAL_CERTIFICATE: &str = "portal-certificate";
-pub(crate) const REVOCATION_FILE: &str = "revocation-file";
 pub(crate) const SIGN_IN_SETTINGS: &str = "sign-in-settings";
 pub(crate) const START_FILES: &str = "start-files";
 
@@ -38,7 +37,6 @@ fn fault(same: &[&FailingDuty]) -> Fault {
         IDENTITY_PROVIDER => Remedy::Log(*node).of(format!("{at_since}, single sign-on fails: {error}")),
         NAME_RESOLUTION => Remedy::NameServers(*node).of(format!("{at_since}, {error}")),
         PORTAL_CERTIFICATE => Remedy::PortalCertificate(*node).of(at),
-        REVOCATION_FILE => Remedy::RevocationFile(*node).of(at),
         SIGN_IN_SETTINGS => Remedy::SignInSettings(*node).of(at),
         START_FILES => Remedy::StartFiles(*node).of(at),
         _ => Remedy::Log(*node).of(format!("{at_since}, the background task {name} fails: {error}")),

@@ -61,7 +61,6 @@ pub(super) enum Remedy {
     Renew(NodeId),
     Restart(NodeId),
     Revocation,
-    RevocationFile(NodeId),
     Room(NodeId),
     SignInSettings(NodeId),
     Start(NodeId),
@@ -295,17 +294,10 @@ impl Remedy {
             ],
             Self::Restart(node) => vec![stop_at(node, "restart it", RESTART), replace(node)],
             Self::Revocation => vec![step(
-                "On every node, put the CA's latest revocation lists (CRLs) into the file that tls.crl or \
-                 web.checkin.device_crl names",
+                "On every node, put the CA's latest revocation lists (CRLs) into tls/crl.pem, or the file that \
+                 tls.crl or web.checkin.device_crl names",
                 "cat BASE.crl DELTA.crl > FILE.new && mv FILE.new FILE",
             )],
-            Self::RevocationFile(node) => {
-                vec![at(
-                    node,
-                    "set `crl` in the [tls] section of node.toml to that file, and restart the node",
-                    CHECK_AND_RESTART,
-                )]
-            }
             Self::StartFiles(node) => {
                 vec![at(
                     node,

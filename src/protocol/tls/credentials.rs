@@ -19,7 +19,7 @@ use super::error::{CertificateFault, TlsError};
 use super::tickets::TicketKey;
 use super::trust::{Purpose, TrustAnchors, Verified};
 use super::verifier::{Expected, PeerVerifier, provider, server_config};
-use super::{HeldKey, Related, Replicated, RevocationFile, TlsPaths, files, pem, unix_now};
+use super::{HeldKey, Related, Replicated, TlsPaths, files, pem, unix_now};
 
 /// Most certificates in our own chain.
 const CHAIN_MAX: usize = 8;
@@ -98,11 +98,7 @@ impl Files {
             certificate: None,
             key,
             held_key: None,
-            revocation_lists: match &paths.crl {
-                RevocationFile::None => None,
-                RevocationFile::Required(path) => Some(files::read(path)?),
-                RevocationFile::Optional(path) => files::read_if_present(path)?,
-            },
+            revocation_lists: paths.crl.read()?,
         })
     }
 

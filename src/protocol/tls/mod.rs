@@ -129,6 +129,14 @@ impl RevocationFile {
             Self::Optional(path) | Self::Required(path) => Some(path),
         }
     }
+
+    /// Its content. A link to a missing file is an error, because somebody expects that list to be enforced.
+    fn read(&self) -> Result<Option<Vec<u8>>, TlsError> {
+        match self {
+            Self::Optional(path) if !path.is_symlink() => files::read_if_present(path),
+            _ => self.path().map(files::read).transpose(),
+        }
+    }
 }
 
 impl From<Option<PathBuf>> for RevocationFile {

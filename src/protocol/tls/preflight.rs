@@ -30,7 +30,7 @@ impl Tls {
             (CredentialFile::Authorities, TrustAnchors::from_pem_file(&paths.ca).map(drop)),
             (CredentialFile::Certificate, certificates_in(&paths.cert).map(drop)),
             (CredentialFile::Key, files::read_private(&paths.key).map(drop)),
-            (CredentialFile::RevocationLists, lists.map_or(Ok(()), |path| files::read(path).map(drop))),
+            (CredentialFile::RevocationLists, paths.crl.read().map(drop)),
         ];
         let faults: Vec<_> = looks.into_iter().filter_map(|(file, look)| Some((file, look.err()?))).collect();
         if !faults.is_empty() {

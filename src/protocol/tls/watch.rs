@@ -196,8 +196,8 @@ impl Tls {
         for CertificateFacts { subject, serial, .. } in current.trust.authorities_without_list() {
             add(format!(
                 "there is no revocation list of the CA {subject} (serial number {serial}), so \
-                 certificates that it has revoked may still be accepted. Add its list to the file in \
-                 tls.crl"
+                 certificates that it has revoked may still be accepted. Add its list to the file with \
+                 the other revocation lists"
             ));
         }
         current.trust.outdated_lists().for_each(add);

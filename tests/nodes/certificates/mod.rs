@@ -380,6 +380,26 @@ async fn a_list_that_one_node_gets_reaches_all_and_outlasts_its_file() {
     assert!(refuses(&test, 1).await, "alone, at once, and with the old file");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_beside_the_ca_is_enforced_without_a_setting() {
+    let mut test = layout();
+    let (config, file) = (test.node_dir(1).join("node.toml"), test.node_dir(1).join("crl.pem"));
+    let settings = std::fs::read_to_string(&config).expect("readable");
+    std::fs::write(&config, settings.replace("\ncrl = ", "\n# crl = ")).expect("written");
+    std::fs::remove_file(&file).expect("removed");
+    test.cluster.form().await.expect("a cluster forms without the file");
+    let reader = Tls::load(TlsPaths::profile(&test.profile(READER))).expect("loaded").identity();
+    Authority::open(&test.path("ca")).expect("the CA").revoke(&Selector::Identity(reader)).expect("revoked");
+    let refuses = async |test: &Site| matches!(test.client(READER, &[1]).status().await, Err(error) if error.to_string().contains("revoked"));
+    assert!(!refuses(&test).await);
+    std::fs::copy(test.path("ca/crl.pem"), &file).expect("copied");
+    until("the list that has appeared counts", async || refuses(&test).await).await;
+
+    std::fs::write(&file, "<html>Not found</html>").expect("written");
+    test.logs(1, "crl.pem: ").await;
+    assert!(refuses(&test).await, "the last good list stays in force");
+}
+
 /// A list of the CA in the folder `ca` with `serial` and 10,000 others. It is larger than a message of the API.
 fn large_list(ca: &Path, serial: &str) -> Vec<u8> {
     let read = |name| std::fs::read_to_string(ca.join(name)).expect("read");

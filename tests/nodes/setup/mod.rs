@@ -124,3 +124,20 @@ fn an_offline_identity_that_is_not_confirmed_makes_no_cluster() {
     assert!(code == 1 && shown.contains("AGE-SECRET-KEY-1") && shown.contains("not confirmed"), "{shown}");
     assert!(host.files().is_empty());
 }
+
+#[test]
+fn a_node_does_not_start_with_an_unusable_revocation_list_beside_its_ca() {
+    let host = Host::new();
+    done(host.setup());
+    let (list, server) = (host.at("node/tls/crl.pem"), || host.command("server --config node/node.toml"));
+    fs::create_dir_all(host.at("node/tls")).unwrap();
+    fs::write(&list, "").unwrap();
+    let check = || host.command("server --dry-run --config node/node.toml");
+    host.refuses(check(), 2, "contains no certificate revocation list");
+    host.refuses(server(), 2, "tls.crl");
+    fs::remove_file(&list).unwrap();
+    std::os::unix::fs::symlink("unmounted/crl.pem", &list).unwrap();
+    host.refuses(check(), 2, "crl.pem: No such file");
+    fs::remove_file(&list).unwrap();
+    done(check());
+}

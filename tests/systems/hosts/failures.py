@@ -121,7 +121,7 @@ class Failures(FirstHour):
             Row("clock: an hour ahead", lambda: self.clock_ahead(self.two), "node 2 refuses changes until its clock"),
             Row("portal certificate: expired", self.expired_portal, "node 1, the portal's certificate .* expired"),
             Row("portal key: unreadable", lambda: unreadable(f"{SETTINGS}/portal.pem", one), "portal.pem.*denied"),
-            Row("revocation list: not in use", self.unused_list, "node 1, .* revocation list .* is not in use"),
+            Row("revocation list: empty", self.empty_list, "node 2 .*crl.pem.* no certificate revocation list"),
             Row(
                 "directory password: unreadable",
                 lambda: unreadable(f"{SETTINGS}/directory-password", *nodes),
@@ -181,9 +181,10 @@ class Failures(FirstHour):
         pem = f"{SETTINGS}/portal.pem"
         return between(f"cp {pem} valid.pem && cat expired.pem >{pem}", f"cat valid.pem >{pem}", self.one)
 
-    def unused_list(self):
+    def empty_list(self):
+        """On the second host, because root on the first asks for the status, and would refuse the file too."""
         path = f"{SETTINGS}/tls/crl.pem"
-        return between(f"install -D -m 644 /dev/null {path}", f"rm {path}", self.one)
+        return between(f"install -D -m 644 /dev/null {path}", f"rm {path}", self.two)
 
     def buy(self, *hosts, tpm=False):
         super().buy(*hosts, tpm=tpm)

@@ -174,7 +174,7 @@ impl Host {
         format!("stop the old node, and move these to another place: {}", paths.join(" "))
     }
 
-    /// Files of another node that a new one would use. It would trust those CAs without their revocation lists.
+    /// Files of another node that a new one would use.
     pub(super) fn leftovers(&self) -> impl Iterator<Item = PathBuf> {
         let sealing = systemd::sealing_files().filter(|_| self.is_service);
         sealing.chain([self.dir.join("tls/ca.crt")]).filter(|path| path.exists())
