@@ -21,8 +21,8 @@ use super::{Exit, Failure, Global, Printer};
 pub(super) enum PolicyCommand {
     /// Replace the policy for revealing keys with the one in a file.
     ///
-    /// Settings that are missing from the file are reset to their defaults. If two-person control is on, a
-    /// second person must approve the change.
+    /// Settings that are missing from the file are reset to their defaults, and missing limits are removed. If
+    /// two-person control is on, a second person must approve the change.
     Set(SetArgs),
     /// Show the current policy for revealing keys.
     Show(ConsistencyArgs),

@@ -182,6 +182,7 @@ pub fn initialize(cluster: u128) -> Action {
         offline_recipient: "age1offline".to_owned(),
         node: node(1, 1),
         keyring: keyring(1),
+        limits_reveals: false,
     })
 }
 

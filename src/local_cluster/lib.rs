@@ -24,6 +24,9 @@ use self::layout::Claim;
 pub use self::layout::{AGENT_MACHINE, ClusterPlan, Layout, NODES_MAX, NodePlan, Ports};
 use self::process::NodeProcess;
 
+/// The environment variable that makes `init` create a cluster without a limit on reveals, because in a local cluster one
+/// profile makes all requests.
+pub const NO_REVEAL_LIMIT_VARIABLE: &str = "STRONGROOM_NO_REVEAL_LIMIT";
 /// Longest time until a started node answers.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest time until a new node has caught up, or a cluster has formed.

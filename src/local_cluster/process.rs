@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::layout::{Layout, NodePlan, file_error};
-use super::{LocalClusterError, START_TIMEOUT};
+use super::{LocalClusterError, NO_REVEAL_LIMIT_VARIABLE, START_TIMEOUT};
 
 /// Hidden flag of `server`: the id of the parent process, which the node must not outlive.
 const WITH_PARENT_FLAG: &str = "--with-parent";
@@ -56,6 +56,7 @@ pub(super) async fn initialize(program: &Path, layout: &Layout) -> Result<(), Lo
     let identity = layout.offline_identity();
     let mut command = command(program, &["init", "--config"]);
     command.arg(node.config_path()).arg("--offline-identity-out").arg(&identity);
+    command.env(NO_REVEAL_LIMIT_VARIABLE, "1");
     let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).output();
     let late = || LocalClusterError::Late { what: "`init` of node 1".into(), within: START_TIMEOUT };
     let output = timeout(START_TIMEOUT, output).await.map_err(|_| late())?;

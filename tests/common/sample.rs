@@ -35,6 +35,7 @@ pub fn initialization() -> Action {
         offline_recipient: "age1offline".to_owned(),
         node,
         keyring: KeyringRecord { generation: 1, current_key_version: 1, age_file: vec![1] },
+        limits_reveals: false,
     })
 }
 

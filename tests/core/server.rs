@@ -53,7 +53,7 @@ impl Fixture {
         let config = cluster.layout().node(1).expect("a node").config_path();
         let config = Config::load(&config).expect("a configuration");
         let (_, recipient) = strongroom_node::seal::offline_identity();
-        initialize(&config, recipient).await.expect("a cluster");
+        initialize(&config, recipient, false).await.expect("a cluster");
         let authority = Authority::open(&cluster.layout().authority()).expect("the cluster's CA");
         Self { cluster, config, authority, dir }
     }

@@ -399,7 +399,7 @@ async fn a_starting_node_extends_its_timeout_while_it_makes_progress() {
     let path = cluster.layout().node(1).unwrap().config_path();
     let data_dir = Config::load(&path).unwrap().data_dir;
     let (_, recipient) = strongroom_node::seal::offline_identity();
-    strongroom_node::server::initialize(&Config::load(&path).unwrap(), recipient).await.unwrap();
+    strongroom_node::server::initialize(&Config::load(&path).unwrap(), recipient, false).await.unwrap();
     let blocks = data_dir.join("quarantine.json");
     rustix::fs::mkfifoat(rustix::fs::CWD, &blocks, rustix::fs::Mode::from_raw_mode(0o600)).unwrap();
 

@@ -75,7 +75,7 @@ impl Alone {
         let path = cluster.layout().node(1).expect("a node").config_path();
         let config = Config::load(&path).expect("a configuration");
         let (_, recipient) = strongroom_node::seal::offline_identity();
-        strongroom_node::server::initialize(&config, recipient).await.expect("a cluster");
+        strongroom_node::server::initialize(&config, recipient, false).await.expect("a cluster");
         let mut command = Command::new(program());
         command.arg("server").arg("--config").arg(path).envs(environment.iter().copied());
         let log = File::create(dir.path().join(LOG)).expect("a file");

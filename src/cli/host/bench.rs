@@ -35,7 +35,7 @@ pub(crate) enum BenchCommand {
     Escrow(LoadArgs),
     /// Measure lookups. Each client asks the node that it is connected to.
     Find(KeysArgs),
-    /// Measure how fast keys are revealed. The audit trail records every reveal.
+    /// Measure how fast keys are revealed. The audit trail records every reveal, and the policy's limits apply.
     #[command(visible_alias = "recover")]
     Reveal(KeysArgs),
 }

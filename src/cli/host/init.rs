@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use serde_json::json;
+use strongroom_local_cluster::NO_REVEAL_LIMIT_VARIABLE;
 use strongroom_node::seal::{SealError, offline_identity};
 use strongroom_node::server::{self, ServerError};
 
@@ -36,7 +37,8 @@ impl InitCommand {
             (None, Some(path)) => create_offline_identity(path)?,
             (None, None) => unreachable!("clap requires one of the two"),
         };
-        let created = server::initialize(&config, recipient).await;
+        let limits_reveals = std::env::var_os(NO_REVEAL_LIMIT_VARIABLE).is_none();
+        let created = server::initialize(&config, recipient, limits_reveals).await;
         let cluster = created.map_err(|error| match (error, &self.offline_identity_out) {
             // The first entry may have been written. Then this key is the only one that opens everything.
             (error @ ServerError::Node(_), Some(path)) => Failure::from(error).with_hint(format!(

@@ -84,11 +84,9 @@ impl PolicyVersion {
 
     /// Its JSON, if one of `records` sets it or it is version 0.
     pub fn find_among(self, records: &[AuditRecord]) -> Option<String> {
-        if self.number == 0 {
-            return Some(self.written_out("{}"));
-        }
         let mut versions = records.iter().filter_map(|record| Self::set_by(&record.event));
-        versions.find(|(version, _)| *version == self).map(|(_, policy)| self.written_out(policy))
+        let recorded = versions.find(|(version, _)| *version == self).map(|(_, policy)| policy);
+        recorded.or((self.number == 0).then_some("{}")).map(|policy| self.written_out(policy))
     }
 
     /// `policy` with the defaults of settings that are newer than it, so that they do not look like changes.

@@ -277,6 +277,9 @@ pub struct Initialize {
     pub node: NodeRecord,
     /// The first keyring.
     pub keyring: KeyringRecord,
+    /// Whether the first policy limits each person's reveals. The logs of releases before 0.5.0 lack this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub limits_reveals: bool,
 }
 
 /// A recovery key to store.

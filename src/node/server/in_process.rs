@@ -107,7 +107,7 @@ impl Fixture {
 
     pub(crate) async fn initialize(&self, id: NodeId) {
         let (_, recipient) = crate::seal::offline_identity();
-        initialize(&self.config(id), recipient).await.unwrap();
+        initialize(&self.config(id), recipient, false).await.unwrap();
     }
 
     pub(crate) async fn serve(&self, id: NodeId) -> Running {

@@ -243,7 +243,8 @@ fn tls_paths(config: &Config) -> TlsPaths {
     }
 }
 
-/// Creates a new cluster with this node as its only member, and stops the node.
+/// Creates a new cluster with this node as its only member, and stops the node. If it `limits_reveals`, its first policy
+/// has a daily limit for each person.
 ///
 /// # Errors
 /// [`ServerError::AlreadyInitialized`] if the data directory belongs to a cluster, [`PeerError::Recovering`]
@@ -251,10 +252,11 @@ fn tls_paths(config: &Config) -> TlsPaths {
 pub fn initialize(
     config: &Config,
     offline_recipient: String,
+    limits_reveals: bool,
 ) -> BoxFuture<'_, Result<ClusterId, ServerError>> {
     Box::pin(async move {
         let (node, tls, _) = assemble(config).await?;
-        let outcome = initialize_node(&node, &tls, config, offline_recipient).await;
+        let outcome = initialize_node(&node, &tls, config, offline_recipient, limits_reveals).await;
         node.stop().await;
         release(node).await;
         outcome
@@ -266,6 +268,7 @@ async fn initialize_node(
     tls: &Tls,
     config: &Config,
     offline_recipient: String,
+    limits_reveals: bool,
 ) -> Result<ClusterId, ServerError> {
     if node.cluster()?.is_some() {
         return Err(ServerError::AlreadyInitialized(config.data_dir.display().to_string()));
@@ -296,6 +299,7 @@ async fn initialize_node(
             admitted_at: at,
         },
         keyring: KeyringRecord { generation: 1, current_key_version: keyring.current_version(), age_file },
+        limits_reveals,
     };
     let command = Command {
         request: RequestId(Uuid::new_v4()),

@@ -32,6 +32,8 @@ impl Service {
         let mut policy = Policy::stored(record.as_ref().map_or("{}", |record| &record.policy))?;
         members.scope().hide_others(&mut policy);
         policy.desk_groups.retain(|name, _| members.scope().covers(name));
+        // Nobody has set the policy that the cluster began with.
+        let record = record.filter(|record| record.version > 0);
         Ok(ShowPolicyResponse {
             version: record.as_ref().map_or(0, |record| record.version),
             // Written from the parsed policy, so that settings which are newer than the record are listed

@@ -356,7 +356,14 @@ fn commands_keep_decoding() {
     let resealed = ResealedKey { key_id, was: [7; 32], sealed: sealed.clone(), sealed_package };
     let approval = RequestId(Uuid::from_u128(0x12));
     let actions = vec![
-        Action::Initialize(Initialize { cluster, name, offline_recipient, node: node(), keyring: keyring() }),
+        Action::Initialize(Initialize {
+            cluster,
+            name,
+            offline_recipient,
+            node: node(),
+            keyring: keyring(),
+            limits_reveals: false,
+        }),
         Action::Escrow(escrow()),
         Action::Reveal(Reveal {
             key_id,

@@ -4,6 +4,7 @@
 mod authority;
 pub mod host;
 mod interrupted;
+mod limit;
 mod lost_rights;
 mod moves;
 mod people;

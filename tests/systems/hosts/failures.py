@@ -218,6 +218,7 @@ class Failures(FirstHour):
     def the_nodes_get_a_second_controller_a_provider_and_a_relay(self):
         escrow = f"escrow --machine PC-0001 --volume C: --kind bitlocker-password --key-id {LATE_KEY_ID}"
         self.one.run(f"echo {LATE_KEY} | strongroom {escrow} --user 'CORP\\kim'")
+        self.allow_many_reveals()
         for node in self.nodes:
             node.write("/etc/hosts", re.sub(f".* {CONTROLLER}\n", "", node.path("/etc/hosts").read_text()))
             settings = node.path(CONFIG).read_text().replace(f'"{CONTROLLER}"', f'"{CONTROLLER}", "dc2.corp.example"')

@@ -60,6 +60,13 @@ class Life:
 
         wait_for("three voters are healthy", is_healthy)
 
+    def allow_many_reveals(self):
+        """One person asks for a key after every step, which is more often than a new cluster allows in a day."""
+        policy = ask(self.one, "policy show")["policy"]
+        policy["limits"]["person_per_day"] = 1000
+        self.one.write("policy.json", json.dumps(policy))
+        self.one.run("strongroom policy set policy.json")
+
     def open_the_safe(self, shown):
         """Answers the questions for the offline identity and the fingerprint."""
         if shown.endswith("Offline identity (input is hidden): "):
@@ -121,6 +128,7 @@ class Life:
         self.buy(self.two)
         welcome = self.manual.follow("install", "Install three hosts", self.copy_identity)[0]
         self.wait_until_healthy()
+        self.allow_many_reveals()
         self.fingerprint = re.search(r"^CA +(\S+)", welcome, re.MULTILINE)[1]
         link = re.search(r"https://\S+", welcome)[0]
         page = self.one.run(f"{CURL} --fail --location --cookie '' --cacert {PROFILE}/ca.crt '{link}'")

@@ -84,7 +84,7 @@ impl SetupCommand {
         host.begin(&Work::new(cluster.clone(), addresses.api(), purpose), !self.host.no_tpm)?;
         offline.write(host)?;
         let draft = host.draft(cluster, FIRST_NODE, &addresses)?;
-        match server::initialize(&draft.config, offline.recipient).await {
+        match server::initialize(&draft.config, offline.recipient, true).await {
             // An interrupted run has got this far, with the same recipient.
             Ok(_) | Err(ServerError::AlreadyInitialized(_)) => host.commit(draft),
             Err(error) => Err(error.into()),

@@ -33,8 +33,8 @@ use crate::policy::document::Policy;
 use crate::state::keyed::KeyedRow;
 use crate::state::{Rows, StateError, Table};
 
-/// Under two-person control, the reveals per person and day that need no approval, unless the policy sets its own
-/// limit.
+/// The reveals per person and day that need no approval in a new cluster, and under two-person control if the policy
+/// sets no daily limit.
 pub const REVEALS_PER_DAY: u32 = 50;
 /// Under two-person control, on how many computers that already have users one person's imports may change the users
 /// per day. The same limit applies separately to other changes that keep a key from its users.

@@ -7,12 +7,14 @@
 //! A removed node can still open everything that was sealed until its removal. So the keyring that excludes it must
 //! have a new data key.
 
-use strongroom_values::ids::{Invalid, NodeId, Role};
+use strongroom_values::ids::{Invalid, NodeId, Role, Timestamp};
 use strongroom_values::lineage::Fork;
 use strongroom_values::refusal::Refusal;
 
+use crate::access::approvals::REVEALS_PER_DAY;
 use crate::access::approvals::request::RequestedAction;
 use crate::access::credentials::invitations::NodeKeyRecord;
+use crate::apply::access::policy;
 use crate::apply::control::{consent, endings};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
@@ -20,6 +22,7 @@ use crate::cluster::lineage::Lineage;
 use crate::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NODES_MAX, NodeRecord};
 use crate::command::{AdmitNode, Initialize, NodePlace, RecoverCluster, RemoveNode, Reply};
 use crate::policy::Operation;
+use crate::policy::document::Policy;
 use crate::reports::lookup;
 use crate::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use crate::state::rows::{ONLY_ROW, number_key};
@@ -41,7 +44,7 @@ pub(crate) fn initialize(
     initialize: &Initialize,
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Initialize, "initialise clusters")?;
-    let Initialize { cluster, name, offline_recipient, node, keyring } = initialize;
+    let Initialize { cluster, name, offline_recipient, node, keyring, limits_reveals } = initialize;
     if let Some(stored) = stored {
         // A retry changes nothing. The log of a different cluster must not be merged into this one.
         if stored.id == *cluster {
@@ -73,6 +76,12 @@ pub(crate) fn initialize(
     // There are no computers to review yet.
     context.state.put(&ReviewRecord { done_at: context.at });
     context.audit(AuditEvent::ClusterInitialized);
+    if *limits_reveals {
+        let mut first = Policy::default();
+        first.limits.person_per_day = Some(REVEALS_PER_DAY);
+        // No officer has set it, so it has version 0, and `salvage` takes any lost policy for a later one.
+        policy::replace(context, &first, 0, Timestamp(0))?;
+    }
     Ok(Reply::Initialized)
 }
 

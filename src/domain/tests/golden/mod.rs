@@ -393,6 +393,7 @@ fn initialize(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
         offline_recipient: "age1offline".to_owned(),
         node: node(args, 1)?,
         keyring: keyring(args, 1)?,
+        limits_reveals: false,
     }))
 }
 

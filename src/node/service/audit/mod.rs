@@ -50,6 +50,9 @@ const NAME_MAX_BYTES: usize = 256;
 /// Most machines that a serial number, a model or another name may stand for in a filter. Each record is compared with each.
 const DESCRIBED_MACHINES_MAX: usize = 200;
 
+/// The audit record of the policy that a cluster begins with. It follows `cluster-initialized`, unless that policy has only defaults.
+const FIRST_POLICY_SEQUENCE: u64 = 2;
+
 impl Service {
     /// The ids of the machines that the search finds by `text`, apart from the ids that contain it anyway.
     async fn machines_described_by(&self, text: &str) -> Result<Vec<String>, ServiceError> {
@@ -154,8 +157,12 @@ impl Service {
         sequence: u64,
     ) -> Result<Option<String>, ServiceError> {
         let after = lookup::audit_expiry(&self.node.view()?)?.last.sequence;
-        let (mut found, mut window) =
-            (version.find_among(&[]), Window { after, to: sequence.saturating_sub(1) });
+        let mut window = Window { after, to: sequence.saturating_sub(1) };
+        if version.number == 0 {
+            window.to = window.to.min(FIRST_POLICY_SEQUENCE);
+        }
+        // The first policy of reveals is unknown once its place in the trail has expired.
+        let mut found = version.find_among(&[]).filter(|_| version.is_of_compliance);
         while found.is_none() && !window.is_empty() {
             let read = move |view: &View| {
                 let mut rest = window;

@@ -260,6 +260,16 @@ fn advice(rows: &dyn Rows) -> Result<Vec<String>, StateError> {
              finished and you have two officers, run `strongroom approval require on`"
                 .to_owned(),
         );
+        // Two-person control has a limit of its own.
+        let limits = lookup::policy(rows)?.limits;
+        if limits.person_per_day.or(limits.person_per_hour).is_none() {
+            advice.push(format!(
+                "the policy does not limit how many keys one person can reveal. As an officer, set \
+                 limits.person_per_day to {} with `strongroom policy set`, or in the portal under Policy, \
+                 Access to keys",
+                approvals::REVEALS_PER_DAY
+            ));
+        }
     }
     // A restore leaves a second profile of the same name.
     let mut names = Vec::from_iter(profiles_of_setup(rows)?.into_iter().map(|profile| profile.name));

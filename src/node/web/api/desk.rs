@@ -2,6 +2,7 @@
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
+use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::policy::{Operation, ticket};
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::json::{JournalReport, RevealDetails};
@@ -179,7 +180,13 @@ async fn ask_for_key(call: &ApiCall, escalates: bool) -> ApiResult {
     let revealed = if escalates {
         call.service().escalate(&caller, request).await?
     } else {
-        call.service().recover(&caller, request).await?
+        call.service().recover(&caller, request).await.map_err(|error| match error.denial() {
+            Some(Denial::Limit { .. }) => error.with_hint(&format!(
+                "to ask an approver for an exception, send the same body to POST /api/v1/keys/{}/escalate",
+                call.http.id
+            )),
+            _ => error,
+        })?
     };
     let secret = str::from_utf8(&revealed.secret).map_err(|_| {
         ServiceError::internal(
