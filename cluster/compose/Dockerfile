@@ -8,8 +8,8 @@ RUN cargo build --locked --profile dist --no-default-features
 
 FROM debian:bookworm-slim
 COPY --from=build /source/target/dist/strongroom /usr/bin/strongroom
-# A new volume of Docker gets the owner of this folder.
-RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/strongroom
+# A new volume of Docker gets the owner of its folder.
+RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/strongroom /var/lib/strongroom-identity
 USER 10001:10001
 STOPSIGNAL SIGTERM
 EXPOSE 7420 7421 7422 7443

@@ -1,4 +1,5 @@
-# Three nodes on one machine, each with a volume that `strongroom setup` or `join` fills. See docs/reference/containers.md.
+# Three nodes on one machine, each with volumes that `strongroom setup` or `join` fills. The private key of a node opens
+# every recovery key, so it has a volume apart from the data. See docs/reference/containers.md.
 name: strongroom
 
 x-node: &node
@@ -34,28 +35,34 @@ services:
     <<: *node
     hostname: node-1
     environment:
+      STRONGROOM_SETUP_NODE_KEY: /var/lib/strongroom-identity/identity.key
       STRONGROOM_NODE__ZONE: zone-1
       STRONGROOM_NODE__WEB__ADVERTISE: 127.0.0.1:7443
     ports: ["127.0.0.1:7420:7420", "127.0.0.1:7443:7443"]
-    volumes: ["node-1:/var/lib/strongroom"]
+    volumes: ["node-1:/var/lib/strongroom", "node-1-identity:/var/lib/strongroom-identity"]
   node-2:
     <<: *node
     hostname: node-2
     environment:
+      STRONGROOM_SETUP_NODE_KEY: /var/lib/strongroom-identity/identity.key
       STRONGROOM_NODE__ZONE: zone-2
       STRONGROOM_NODE__WEB__ADVERTISE: 127.0.0.1:7453
     ports: ["127.0.0.1:7430:7420", "127.0.0.1:7453:7443"]
-    volumes: ["node-2:/var/lib/strongroom"]
+    volumes: ["node-2:/var/lib/strongroom", "node-2-identity:/var/lib/strongroom-identity"]
   node-3:
     <<: *node
     hostname: node-3
     environment:
+      STRONGROOM_SETUP_NODE_KEY: /var/lib/strongroom-identity/identity.key
       STRONGROOM_NODE__ZONE: zone-3
       STRONGROOM_NODE__WEB__ADVERTISE: 127.0.0.1:7463
     ports: ["127.0.0.1:7440:7420", "127.0.0.1:7463:7443"]
-    volumes: ["node-3:/var/lib/strongroom"]
+    volumes: ["node-3:/var/lib/strongroom", "node-3-identity:/var/lib/strongroom-identity"]
 
 volumes:
   node-1:
   node-2:
   node-3:
+  node-1-identity:
+  node-2-identity:
+  node-3-identity:

@@ -84,9 +84,9 @@ spec:
       # Before Velero saves the volume `backups`, the node writes a fresh backup to it. A failed thaw does no harm:
       # the node thaws by itself after a minute.
       annotations:
-        # The volume `data` has the node's identity, which opens every key. This keeps it out of file system backups;
-        # the label of its claim keeps it out of snapshots.
-        backup.velero.io/backup-volumes-excludes: data
+        # The volume `identity` has the node's private key, and `data` the first administrator's profile. This keeps
+        # both out of file system backups; the labels of their claims keep them out of snapshots.
+        backup.velero.io/backup-volumes-excludes: data,identity
         pre.hook.backup.velero.io/container: node
         pre.hook.backup.velero.io/command: >-
           ["strongroom", "backup", "hook", "freeze", "--config", "/var/lib/strongroom/node/node.toml"]
@@ -147,6 +147,9 @@ spec:
               value: /var/lib/strongroom/node
             - name: NODE_ADDRESS
               value: $(POD_NAME).strongroom-nodes.$(POD_NAMESPACE).svc
+            # The node's private key opens every recovery key, so `setup` and `join` keep it apart from the data.
+            - name: STRONGROOM_SETUP_NODE_KEY
+              value: /var/lib/strongroom-identity/identity.key
             # Clients prefer the nodes of their zone. Kubernetes 1.35 and newer give a pod the zone of its machine.
             - name: STRONGROOM_NODE__ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
@@ -191,6 +194,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/strongroom}
+            - {name: identity, mountPath: /var/lib/strongroom-identity}
             - {name: backups, mountPath: /var/backups/strongroom}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   volumeClaimTemplates:
@@ -200,6 +204,13 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 20Gi}}
+    - metadata:
+        name: identity
+        labels: {app.kubernetes.io/name: strongroom, velero.io/exclude-from-backup: "true"}
+      # Add a `storageClassName` whose volumes are encrypted, and are not copied together with the data.
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: 1Gi}}
     - metadata:
         name: backups
         labels: {app.kubernetes.io/name: strongroom}

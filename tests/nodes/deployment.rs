@@ -90,8 +90,9 @@ const NODE_DIR: &str = "/var/lib/strongroom/node";
 
 /// The configuration of a container: what `setup --dir` writes without `--base-port`, with `environment` over it.
 fn container_configuration(address: &str, environment: &BTreeMap<String, String>) -> Config {
+    let node_key = &environment["STRONGROOM_SETUP_NODE_KEY"];
     let toml = format!(
-        "cluster = 'acme'\nnode_id = 1\ndata_dir = '{NODE_DIR}/data'\n\
+        "cluster = 'acme'\nnode_id = 1\ndata_dir = '{NODE_DIR}/data'\n[identity]\nnode_key = '{node_key}'\n\
          [advertise]\napi = '{address}:7420'\npeer = '{address}:7421'\n[web]\n"
     );
     configured(&toml, environment)
@@ -119,7 +120,12 @@ fn the_compose_file_runs_three_nodes_and_publishes_their_portals() {
         assert_eq!(text(&field("hostname")), name, "`compose run` resolves only this name");
         assert!(page.contains(&format!("--dir {NODE_DIR} --address {name}")), "{name}");
         assert_eq!(words(&field("command")), format!("server --config {NODE_DIR}/node.toml"));
-        assert_eq!(words(&field("volumes")), format!("{name}:/var/lib/strongroom"));
+        let apart = config.identity.node_key.parent().unwrap();
+        assert!(!apart.starts_with("/var/lib/strongroom"), "the identity is not on the data volume");
+        let volumes = format!("{name}:/var/lib/strongroom {name}-identity:{}", apart.display());
+        assert_eq!(words(&field("volumes")), volumes);
+        assert!(documents[0]["volumes"][format!("{name}-identity").as_str()].is_null(), "it is declared");
+        assert!(read("compose/Dockerfile").contains(&format!(" {}\n", apart.display())), "the node owns it");
 
         let ports = field("ports");
         let ports: BTreeMap<u16, &str> = list(&ports)
@@ -268,12 +274,15 @@ fn velero_saves_the_backups_of_a_pod_and_not_its_identity() {
     let container = &list(&spec["template"]["spec"]["containers"])[0];
     let annotations = &spec["template"]["metadata"]["annotations"];
     let config = pod_configuration(container, 1);
-    for (path, is_left_out) in [(config.backup_settings().folder, false), (config.identity.node_key, true)] {
+    let (backups, mut volumes) = (config.backup_settings().folder, BTreeSet::new());
+    for (path, is_left_out) in [(backups, false), (config.data_dir, true), (config.identity.node_key, true)] {
         let mut mounts = list(&container["volumeMounts"]).iter();
         let volume = &mounts.find(|mount| path.starts_with(text(&mount["mountPath"]))).unwrap()["name"];
         let mut claims = list(&spec["volumeClaimTemplates"]).iter();
         let claim = claims.find(|claim| claim["metadata"]["name"] == *volume).unwrap();
-        let is_skipped = annotations["backup.velero.io/backup-volumes-excludes"] == *volume;
+        assert!(volumes.insert(text(volume)), "{} has a volume of its own", path.display());
+        let skipped = text(&annotations["backup.velero.io/backup-volumes-excludes"]);
+        let is_skipped = skipped.split(',').any(|name| name == text(volume));
         let is_excluded =
             claim["metadata"]["labels"]["velero.io/exclude-from-backup"].as_str() == Some("true");
         assert_eq!((is_skipped, is_excluded), (is_left_out, is_left_out), "{}", path.display());

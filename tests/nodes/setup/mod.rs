@@ -8,6 +8,7 @@ mod limit;
 mod lost_rights;
 mod moves;
 mod people;
+mod plain_identity;
 mod repeated;
 mod restore;
 mod signers;

@@ -238,7 +238,7 @@ class FirstHour(Life):
             return [process_of(node) + node.path(CONFIG).read_text() for node in self.nodes]
 
         self.laptop.destroy()
-        self.buy(*self.nodes)
+        self.buy(*self.nodes, tpm=True)
         self.manual.words["RECIPIENT"] = re.search(r"age1\w+", self.desk.run("age-keygen"))[0]
         expect(install() == install(), "the second run has restarted a node, or changed its settings")
         expect(not ask(self.one, "access list")["invitations"], "an invitation is left over")

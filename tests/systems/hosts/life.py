@@ -6,7 +6,7 @@ import shutil
 import sys
 import time
 
-from machines import DOMAIN, Failure, Network, expect, wait_for
+from machines import DOMAIN, NO_TPM_QUESTION, Failure, Network, expect, wait_for
 from manual import REPOSITORY, Manual
 
 PROFILE = ".config/strongroom/profile"
@@ -126,7 +126,9 @@ class Life:
     def six_commands_make_a_cluster(self):
         self.buy(self.one, self.three, tpm=True)
         self.buy(self.two)
-        welcome = self.manual.follow("install", "Install three hosts", self.copy_identity)[0]
+        welcome, *joined = self.manual.follow("install", "Install three hosts", self.copy_identity)
+        asked = [NO_TPM_QUESTION in shown for shown in (welcome, *joined[:2])]
+        expect(asked == [False, True, False], f"only the host without a TPM asks: {asked}")
         self.wait_until_healthy()
         self.allow_many_reveals()
         self.fingerprint = re.search(r"^CA +(\S+)", welcome, re.MULTILINE)[1]

@@ -16,6 +16,7 @@ COMMAND_SECONDS = 600
 WAIT_SECONDS = 300
 # A host gets no TPM device, so systemd and its tools reach a software TPM by a socket in this folder.
 TPM_FOLDER = "/var/lib/swtpm"
+NO_TPM_QUESTION = "in an unencrypted file? Type yes: "
 
 
 class Failure(Exception):
@@ -157,7 +158,8 @@ class Host:
     def attempt(self, script, answer=None):
         """Runs `script` as root at a terminal, and returns its exit code and what the terminal showed.
 
-        `answer` is given all that was shown since its last answer, and returns a line to type or None.
+        `answer` is given all that was shown since its last answer, and returns a line to type or None. On a host
+        without a TPM, the person agrees to a plain file.
         """
         pid, terminal = pty.fork()
         if not pid:
@@ -167,7 +169,12 @@ class Host:
         try:
             while select.select([terminal], [], [], max(0, deadline - time.monotonic()))[0]:
                 shown += os.read(terminal, 65536)
-                if answer and (line := answer(plain(shown[answered:]))) is not None:
+                text = plain(shown[answered:])
+                if text.endswith(NO_TPM_QUESTION):
+                    line = "no" if self.tpm else "yes"
+                else:
+                    line = answer(text) if answer else None
+                if line is not None:
                     answered = len(shown)
                     os.write(terminal, f"{line}\n".encode())
             os.kill(pid, signal.SIGKILL)

@@ -58,7 +58,7 @@ pub(crate) struct RestoreCommand {
     /// Show what would be restored and what would be lost, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation.
+    /// Do not ask for confirmation. A new host without a TPM then stores the node's private key unencrypted.
     #[arg(long)]
     yes: bool,
     /// The file with the disaster recovery key (offline identity). Use - to type the key or pipe it in. The
@@ -89,7 +89,7 @@ pub(super) struct Order<'a> {
     expected_ca: &'a ExpectedCa,
     pub(super) is_copy: bool,
     pub(super) is_dry_run: bool,
-    is_confirmed: bool,
+    pub(super) is_confirmed: bool,
     pub(super) global: &'a Global,
     pub(super) printer: Printer,
 }

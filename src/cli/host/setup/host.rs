@@ -26,7 +26,7 @@ use strongroom_util::error::chain;
 use strongroom_util::shell;
 use strongroom_values::ids::{ClusterName, NodeId};
 
-use super::settings::Addresses;
+use super::settings::{Addresses, HostFlags};
 use super::systemd;
 use crate::host::tpm::SEALED_IDENTITY;
 use crate::whole_file::{IfExists, WholeFile};
@@ -43,6 +43,8 @@ pub(super) struct Host {
     pub(super) dir: PathBuf,
     /// Whether systemd runs the node. If not, everything is below `dir`.
     pub(super) is_service: bool,
+    /// The file of the node's identity, if it is kept apart from the data.
+    node_key: Option<PathBuf>,
     /// What a failure removes, the last first. `None` once the node must stay.
     made: Option<Vec<Made>>,
     lock: File,
@@ -65,16 +67,14 @@ pub(super) struct Work {
     /// The address of the API.
     pub(super) address: String,
     pub(super) purpose: Purpose,
+    /// As in [`Host`]. The data cannot be opened with an identity in another file.
+    node_key: Option<PathBuf>,
     /// The administrator has a profile. People may have revoked it since, so no later run makes another.
     #[serde(default)]
     has_administrator: bool,
 }
 
 impl Work {
-    pub(super) fn new(cluster: ClusterName, address: String, purpose: Purpose) -> Self {
-        Self { cluster, address, purpose, has_administrator: false }
-    }
-
     pub(super) fn owes_administrator(&self) -> bool {
         self.purpose != Purpose::Join && !self.has_administrator
     }
@@ -89,13 +89,17 @@ pub(super) enum Purpose {
 }
 
 impl Host {
-    /// Locks `dir`, or the configuration folder of the service.
-    pub(super) fn open(dir: Option<&Path>) -> Result<Self, Failure> {
+    /// Locks `--dir`, or the configuration folder of the service.
+    pub(super) fn open(HostFlags { dir, node_key, .. }: &HostFlags) -> Result<Self, Failure> {
         let is_service = dir.is_none();
         if is_service {
+            if node_key.is_some() {
+                return Err(Failure::new(Exit::Invalid, "--node-key needs --dir")
+                    .with_hint("give --dir DIR, or leave out --node-key to set up the service"));
+            }
             systemd::check_usable()?;
         }
-        let dir = dir.unwrap_or(Path::new(systemd::CONFIG_DIR));
+        let dir = dir.as_deref().unwrap_or(Path::new(systemd::CONFIG_DIR));
         let unusable = |error| {
             Failure::new(
                 Exit::Invalid,
@@ -107,6 +111,8 @@ impl Host {
             )
         };
         let dir = std::path::absolute(dir).map_err(unusable)?;
+        let node_key =
+            node_key.as_ref().map(|file| std::path::absolute(file).map_err(failed_at(file))).transpose()?;
         let made = create_folder(&dir, if is_service { 0o755 } else { 0o700 }).map_err(unusable)?;
         // The folder itself is locked, because a lock file would be left behind.
         let lock = File::open(&dir).map_err(unusable)?;
@@ -118,7 +124,12 @@ impl Host {
             .with_hint("try again when it has finished"),
             TryLockError::Error(error) => unusable(error),
         })?;
-        Ok(Self { dir, is_service, made: Some(made), lock })
+        Ok(Self { dir, is_service, node_key, made: Some(made), lock })
+    }
+
+    pub(super) fn work(&self, cluster: &ClusterName, at: &Addresses, purpose: Purpose) -> Work {
+        let (cluster, node_key) = (cluster.clone(), self.node_key.clone());
+        Work { cluster, address: at.api(), purpose, node_key, has_administrator: false }
     }
 
     pub(super) fn config_path(&self) -> PathBuf {
@@ -177,7 +188,7 @@ impl Host {
     /// Files of another node that a new one would use.
     pub(super) fn leftovers(&self) -> impl Iterator<Item = PathBuf> {
         let sealing = systemd::sealing_files().filter(|_| self.is_service);
-        sealing.chain([self.dir.join("tls/ca.crt")]).filter(|path| path.exists())
+        sealing.chain([self.dir.join("tls/ca.crt")]).chain(self.node_key.clone()).filter(|path| path.exists())
     }
 
     /// The work of a run that was interrupted.
@@ -238,8 +249,16 @@ impl Host {
         }
     }
 
-    /// Notes that `work` begins, and seals an identity to the TPM if it `may_seal`.
-    pub(super) fn begin(&mut self, work: &Work, may_seal: bool) -> Result<(), Failure> {
+    /// A new identity that is sealed to the TPM. `None` if it is to be a plain file, or an interrupted run has chosen.
+    pub(super) fn seal_identity(&self, flags: &HostFlags) -> Result<Option<Vec<u8>>, Failure> {
+        if !self.is_service || flags.no_tpm || self.is_sealed() || self.has_data()? {
+            return Ok(None);
+        }
+        systemd::seal_new_identity(false)
+    }
+
+    /// Notes that `work` begins, and stores the `sealed` identity.
+    pub(super) fn begin(&mut self, work: &Work, sealed: Option<Vec<u8>>) -> Result<(), Failure> {
         self.check_free(Some(work))?;
         if self.has_data()? {
             self.keep();
@@ -252,11 +271,11 @@ impl Host {
             self.create_folder(&folder, 0o700)?;
             self.note(Made::Contents(folder));
         }
-        if self.is_service
-            && may_seal
-            && !self.is_sealed()
-            && let Some(sealed) = systemd::seal_new_identity()?
-        {
+        if let Some(file) = self.node_key.clone().filter(|file| !file.exists()) {
+            self.create_folder(strongroom_util::private_file::directory_of(&file), 0o700)?;
+            self.note_file(&file);
+        }
+        if let Some(sealed) = sealed.filter(|_| !self.is_sealed()) {
             self.write(Path::new(SEALED_IDENTITY), &sealed, 0o600)?;
         }
         Ok(())
@@ -282,7 +301,11 @@ impl Host {
     pub(super) fn draft(&self, cluster: &ClusterName, id: NodeId, at: &Addresses) -> Result<Draft, Failure> {
         let (data_dir, backups) =
             if self.is_service { (systemd::DATA_DIR, systemd::BACKUPS) } else { ("data", "backups") };
-        let identity = if self.is_sealed() { systemd::IDENTITY_SECTION } else { "" };
+        let identity = match &self.node_key {
+            Some(file) => format!("\n[identity]\nnode_key = {}\n", serde_json::json!(file.to_string_lossy())),
+            None if self.is_sealed() => systemd::IDENTITY_SECTION.to_owned(),
+            None => String::new(),
+        };
         let zone = at.zone.as_ref().map(|zone| format!("zone = {zone:?}\n")).unwrap_or_default();
         let text = format!(
             "# docs/reference/settings.md has every setting.\n\

@@ -17,7 +17,7 @@ use strongroom_protocol::tls::{CertificateFacts, Token};
 use strongroom_values::ids::NodeId;
 use tokio::time::Instant;
 
-use super::host::{Host, Purpose, Work};
+use super::host::{Host, Purpose};
 use super::is_taken;
 use super::settings::HostFlags;
 use crate::failure::approval_of;
@@ -59,7 +59,7 @@ impl JoinCommand {
                  `strongroom login`",
             ));
         }
-        let mut host = Host::open(self.host.dir.as_deref())?;
+        let mut host = Host::open(&self.host)?;
         let outcome = Box::pin(self.join(token.as_ref(), &mut host, global, printer)).await;
         host.end(outcome)
     }
@@ -94,8 +94,7 @@ impl JoinCommand {
 
     async fn enrol(&self, token: &Token, host: &mut Host, global: &Global) -> Result<Config, Failure> {
         let (cluster, addresses) = (token.cluster(), self.host.addresses()?);
-        let work = Work::new(cluster.clone(), addresses.api(), Purpose::Join);
-        host.begin(&work, !self.host.no_tpm)?;
+        host.begin(&host.work(cluster, &addresses, Purpose::Join), host.seal_identity(&self.host)?)?;
         let config = host.draft(cluster, UNKNOWN_ID, &addresses)?.config;
         let granted = redeem(token, &credential::request(&config)?, &config, host, global).await?;
         let draft = host.draft(cluster, granted.node, &addresses)?;

@@ -18,7 +18,7 @@ use strongroom_config::Config;
 use strongroom_node::server::{self, ServerError};
 use strongroom_values::ids::{ClusterName, NodeId};
 
-use self::host::{Host, Purpose, Work, conflict};
+use self::host::{Host, Purpose, conflict};
 pub(super) use self::join::JoinCommand;
 use self::offline::OfflineFlags;
 pub(super) use self::restore::{is_restoring, restore};
@@ -51,7 +51,7 @@ pub(crate) struct SetupCommand {
 
 impl SetupCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let mut host = Host::open(self.host.dir.as_deref())?;
+        let mut host = Host::open(&self.host)?;
         let outcome = Box::pin(self.set_up(&mut host, global, printer)).await;
         host.end(outcome)
     }
@@ -79,9 +79,10 @@ impl SetupCommand {
         if !self.ignore_callers && !host.has_data()? {
             callers::check_none(addresses.peer_socket()).await?;
         }
+        let sealed = host.seal_identity(&self.host)?;
         let offline = self.offline.choose(host)?;
         let purpose = Purpose::Create { offline_recipient: offline.recipient.clone() };
-        host.begin(&Work::new(cluster.clone(), addresses.api(), purpose), !self.host.no_tpm)?;
+        host.begin(&host.work(cluster, &addresses, purpose), sealed)?;
         offline.write(host)?;
         let draft = host.draft(cluster, FIRST_NODE, &addresses)?;
         match server::initialize(&draft.config, offline.recipient, true).await {

@@ -8,9 +8,9 @@ use strongroom_store::aside;
 use strongroom_store::directory::holds_data;
 use strongroom_util::private_file::directory_of;
 
-use super::host::{Host, Purpose, Work, unfinished_in};
+use super::host::{Host, Purpose, unfinished_in};
 use super::welcome::{self, Administrator, Origin, while_running};
-use super::{HostFlags, is_taken};
+use super::{HostFlags, is_taken, systemd};
 use crate::host::restore::{Access, Order, Outcome, State};
 use crate::host::unseal::rename_as_old;
 use crate::{Failure, Printer};
@@ -28,7 +28,7 @@ pub(in crate::host) async fn restore(
     admin: Option<&str>,
     order: &Order<'_>,
 ) -> Result<Outcome, Failure> {
-    let mut host = Host::open(flags.dir.as_deref())?;
+    let mut host = Host::open(flags)?;
     let outcome = Box::pin(set_up(&mut host, state, flags, admin, order)).await;
     if order.is_dry_run {
         host.leave();
@@ -59,7 +59,7 @@ async fn set_up(
         }
         None => {
             let (addresses, id) = (flags.addresses()?, unused_id(&state.contents)?);
-            let work = Work::new(cluster.clone(), addresses.api(), purpose(state, order.is_copy));
+            let work = host.work(cluster, &addresses, purpose(state, order.is_copy));
             let is_free = host.check_free(Some(&work)).is_ok();
             let draft = host.draft(cluster, id, &addresses)?.config;
             let mut outcome = state.outcome(&draft, &file, order);
@@ -72,10 +72,13 @@ async fn set_up(
                 if !outcome.show_and_confirm(order)? {
                     return Ok(outcome);
                 }
+                // Before the old data is moved, so that a person who declines has changed nothing.
+                let may_seal = host.is_service && !flags.no_tpm;
+                let sealed = if may_seal { systemd::seal_new_identity(order.is_confirmed)? } else { None };
                 if !is_free {
                     clear(host, &mut outcome, order.printer)?;
                 }
-                host.begin(&work, !flags.no_tpm)?;
+                host.begin(&work, sealed)?;
                 let config = host.draft(cluster, id, &addresses)?.config;
                 outcome.cluster = Some(Box::pin(state.fill(&config, order)).await?);
             } else if order.is_dry_run {

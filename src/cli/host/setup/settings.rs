@@ -31,9 +31,14 @@ pub(crate) struct HostFlags {
     /// The site or availability zone of this host. Clients prefer the nodes in their own zone.
     #[arg(long, value_name = "ZONE")]
     zone: Option<String>,
-    /// Store the node's private key in an unencrypted file, even if the host has a TPM.
+    /// Store the node's private key in an unencrypted file, even if the host has a TPM. Without this flag, a
+    /// host that has no TPM asks for confirmation.
     #[arg(long)]
     pub(crate) no_tpm: bool,
+    /// With --dir, keep a new node's private key in this file instead of the data directory, for example on
+    /// another volume.
+    #[arg(long, value_name = "FILE", env = "STRONGROOM_SETUP_NODE_KEY", hide_env_values = true)]
+    pub(super) node_key: Option<PathBuf>,
 }
 
 /// The addresses of a new node.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use strongroom_node::seal::NodeKey;
 
+use crate::host::terminal::Terminal;
 use crate::host::tpm;
 use crate::host::tpm::SEALED_IDENTITY;
 use crate::install::tool;
@@ -69,8 +70,9 @@ pub(super) fn drop_ins(is_sealed: bool) -> impl Iterator<Item = (PathBuf, &'stat
     all.map(|(name, text)| (Path::new(DROP_INS).join(name), text))
 }
 
-/// Draws an identity, and returns it sealed to the TPM; `None` on a host without one.
-pub(super) fn seal_new_identity() -> Result<Option<Vec<u8>>, Failure> {
+/// Generates an identity, and returns it sealed to the TPM. On a host without one it returns `None`, once a person has
+/// agreed to a plain file. It asks nobody if that `is_agreed` already.
+pub(super) fn seal_new_identity(is_agreed: bool) -> Result<Option<Vec<u8>>, Failure> {
     match tpm::seal(&NodeKey::generate(), Path::new(CONFIG_DIR)) {
         Ok(sealed) => Ok(Some(sealed)),
         // A fault must not silently put the identity on the disk in the clear.
@@ -80,8 +82,24 @@ pub(super) fn seal_new_identity() -> Result<Option<Vec<u8>>, Failure> {
                  unencrypted file",
             ))
         }
-        Err(_) => Ok(None),
+        Err(_) if is_agreed || agrees_to_plain_file() => Ok(None),
+        Err(_) => Err(Failure::new(
+            Exit::Invalid,
+            "this host has no TPM 2.0, and storing the node's private key unencrypted was not confirmed",
+        )
+        .with_hint(
+            "add a TPM or a virtual TPM to the host, or give --no-tpm to accept that a copy of its disk can \
+             decrypt all recovery keys",
+        )),
     }
+}
+
+fn agrees_to_plain_file() -> bool {
+    let question = "This host has no TPM 2.0 to protect the node's private key. Anybody with a\n\
+        copy or a snapshot of its disk could decrypt all recovery keys.\n\n\
+        Store the private key in an unencrypted file? Type yes: ";
+    let answer = Terminal::open().and_then(|terminal| terminal.ask(question).ok());
+    answer.is_some_and(|answer| answer.eq_ignore_ascii_case("yes"))
 }
 
 /// Gives the data that root has made to the user of the service.
