@@ -51,6 +51,7 @@ mod suggest;
 #[cfg_attr(unix, path = "system/unix.rs")]
 #[cfg_attr(windows, path = "system/windows.rs")]
 mod system;
+mod terminal;
 mod usage;
 mod user;
 mod whole_file;

@@ -29,6 +29,11 @@ impl Client {
         self.call(|_| proto::ListLapsedRequest { after: after.to_owned() }).await
     }
 
+    /// Resumes all ties that a restore has suspended. Returns whether any were.
+    pub async fn resume_ties(&self) -> Result<bool, ClientError> {
+        Ok(self.call(|request_id| proto::ResumeTiesRequest { request_id }).await?.were_suspended)
+    }
+
     /// The names, the account and the machines of a person.
     pub async fn show_person(&self, name: &str) -> Result<proto::PersonFacts, ClientError> {
         self.call(|_| proto::ShowPersonRequest { name: name.to_owned() }).await

@@ -78,6 +78,7 @@ unary! {
         list_accounts(ListAccountsRequest) -> ListAccountsResponse;
         list_lapsed(ListLapsedRequest) -> ListLapsedResponse;
         list_unassigned(ListUnassignedRequest) -> ListUnassignedResponse;
+        resume_ties(ResumeTiesRequest) -> ResumeTiesResponse;
         release_person(ReleasePersonRequest) -> PersonFacts;
         show_machine(ShowMachineRequest) -> MachineFacts;
         show_person(ShowPersonRequest) -> PersonFacts;

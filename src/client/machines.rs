@@ -7,6 +7,7 @@ use strongroom_protocol::proto::{
     self, CountImportRequest, CountImportResponse, ForeseenRow, ImportMachinesRequest, JoinSourcesRequest,
     JoinedRow, MachineAnswer, SourceRow,
 };
+
 use strongroom_values::ids::Timestamp;
 use strongroom_values::inventory::ImportedMachine;
 
@@ -121,20 +122,23 @@ impl Client {
         Ok(joined.rows)
     }
 
-    /// The changes of this import so far, and those with `rows`, each of which may have the date of its key. They are absent if the
+    /// The changes of this import so far, and those with `rows`, each of which may have a key and its date. They are absent if the
     /// cluster does not count them.
     pub async fn count_import(
         &self,
-        rows: &[(Option<Timestamp>, (ImportedMachine, Label))],
+        rows: &[(DatedKey, (ImportedMachine, Label))],
     ) -> Result<CountImportResponse, ClientError> {
-        let rows = rows.iter().cloned().map(|(made_at, row)| ForeseenRow {
+        let rows = rows.iter().cloned().map(|((key, made_at), row)| ForeseenRow {
             machine: Some(message(row)),
             made_at_ms: made_at.map(|at| at.0),
+            key,
         });
         let request = CountImportRequest { rows: rows.collect() };
         self.call_as(self.import_trace(), |_| request.clone()).await
     }
 }
+
+type DatedKey = (Option<proto::ForeseenKey>, Option<Timestamp>);
 
 fn message((imported, label): (ImportedMachine, Label)) -> proto::ImportedMachine {
     let ImportedMachine { machine, description, users } = imported;

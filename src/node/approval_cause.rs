@@ -6,17 +6,16 @@
 
 use std::fmt;
 
+use strongroom_domain::access;
 use strongroom_domain::access::approvals::need::{self, Need};
 use strongroom_domain::access::approvals::reveal::Approval;
 use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::{self, Cause};
 use strongroom_domain::policy::document::{Policy, WithoutQuorum};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_values::ids::{KeyId, MachineId};
 
 use crate::key_cause;
-use crate::raft::now;
 
 /// One reason why a request needs approval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,8 +24,6 @@ pub(crate) enum ApprovalCause {
     Key(Need),
     /// The request was refused, and an approval overrules that refusal.
     Refused(Denial),
-    /// As [`Self::Refused`], for a named user whose exact cause is known.
-    NotTheirs(Cause),
     /// The policy requires approval for all keys while there is no quorum.
     NoQuorum,
     /// A node without a quorum found that a limit was reached. Its journal does not record which one.
@@ -39,22 +36,14 @@ impl ApprovalCause {
     /// The causes of an open request. `is_degraded` says that it was made without a quorum.
     pub fn of(rows: &dyn Rows, policy: &Policy, request: &Approval, is_degraded: bool) -> Vec<Self> {
         logging_errors(|| {
-            let mut causes = Vec::from_iter(Need::of(rows, policy, request.key_id, now())?.map(Self::Key));
+            let mut causes = Vec::from_iter(Need::of(rows, policy, request.key_id)?.map(Self::Key));
             // Not by id, because a request that is repeated during an outage gets a new one.
             let stored =
                 rows.row::<Approval>(&Approval::row_key(request.key_id, &request.asked_by.person()))?;
             if let Some(stored) =
                 stored.filter(|own| own.user == request.user && own.expires_at > request.asked_at)
             {
-                causes.extend(stored.overrules(rows)?.map(|denial| {
-                    match (denial, &request.user) {
-                        (Denial::NotTheirs(_, reason), Some(user)) => {
-                            key_cause::behind(rows, reason, request.key_id, user)
-                                .map_or(Self::Refused(denial), Self::NotTheirs)
-                        }
-                        _ => Self::Refused(denial),
-                    }
-                }));
+                causes.extend(stored.overrules(rows)?.map(Self::Refused));
             }
             if is_degraded && policy.without_quorum == WithoutQuorum::Approve {
                 causes.push(Self::NoQuorum);
@@ -74,7 +63,7 @@ impl ApprovalCause {
             Self::Key(Need::WasLost) => "was-lost",
             Self::Key(Need::Policy) => "policy",
             Self::Refused(Denial::Limit { .. }) | Self::LimitWithoutQuorum => "limit",
-            Self::Refused(_) | Self::NotTheirs(_) => "user",
+            Self::Refused(_) => "user",
             Self::NoQuorum => "no-quorum",
             Self::Obsolete => "obsolete",
         }
@@ -95,8 +84,9 @@ impl fmt::Display for ApprovalCause {
             Self::Refused(Denial::Limit { limit, .. }) => {
                 return write!(f, "the limit of {limit} keys is reached");
             }
-            Self::Refused(Denial::NotTheirs(_, reason)) => return write!(f, "the named user {reason}"),
-            Self::NotTheirs(cause) => return write!(f, "the named user {}", key_cause::explanation(*cause)),
+            Self::Refused(Denial::NotTheirs(_, cause)) => {
+                return write!(f, "the named user {}", key_cause::explanation(*cause));
+            }
             Self::Refused(Denial::NoUsers) => "no user is recorded for this computer",
             Self::Refused(_) => "the named user is not recorded as a user of this computer",
             Self::NoQuorum => "the policy requires approval for all keys while there is no quorum",

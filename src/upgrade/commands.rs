@@ -1,11 +1,12 @@
 //! Makes today's commands of those in the log of an earlier release.
 
+use rmpv::Value;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::access::credentials::source::{Credential, RecordedSource, Source, Subject};
 use strongroom_domain::access::matching::sources::SourceLink;
-use strongroom_domain::access::records::listings::DeviceFact;
+use strongroom_domain::access::records::listings::{DeviceFact, Listing};
 use strongroom_domain::apply::with_new_sealing;
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::correction::Correction;
@@ -15,11 +16,12 @@ use strongroom_domain::keys::sealer::{KeyPlace, Resealed, Sealer, Sealing};
 use strongroom_domain::state::{State, StateError};
 use strongroom_store::format::FormatError;
 use strongroom_values::deposit::RowNotes;
-use strongroom_values::ids::{DeviceId, Identity, LogPosition, RequestId, Timestamp};
+use strongroom_values::ids::{DeviceId, Identity, KeyId, LogPosition, MachineId, RequestId, Timestamp};
 use strongroom_values::inventory::ImportedMachine;
 use strongroom_values::key_state::KeyState;
 
-use crate::old;
+use crate::old::access::convert_change;
+use crate::old::edit::{self, field, items};
 
 /// A command of an earlier release.
 #[derive(Debug)]
@@ -56,9 +58,18 @@ pub(crate) enum Replaced {
     JoinSources {
         links: Vec<SourceLink>,
         #[serde(default)]
-        facts: Vec<DeviceFact>,
+        facts: Vec<OldFact>,
         sealings: Sealings,
     },
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(serde::Serialize))]
+pub(crate) enum OldFact {
+    Listed(MachineId, Listing),
+    /// The Entra device of a key. Today only the key's own row says that.
+    #[cfg_attr(not(test), expect(dead_code))]
+    Key(KeyId, uuid::Uuid),
 }
 
 #[derive(Deserialize)]
@@ -86,15 +97,22 @@ impl OldCommand {
 
     /// `None` for a step of an old migration, which the upgrade has finished by itself.
     pub fn decode(bytes: &[u8]) -> Result<Option<Self>, FormatError> {
-        decode_as(bytes, Replaced::action).or_else(|_| decode_as(bytes, |same| Some((same, None))))
+        let mut plain = edit::tree("Command", bytes)?;
+        if let [_, action] = items(&mut plain, "action")
+            && let Some(salvage) = field(action, "SalvageChanges")
+        {
+            let changes = items(salvage, "changes").iter_mut();
+            changes.filter_map(|lost| field(lost, "change")).try_for_each(convert_change)?;
+        }
+        decode_as(&plain, Replaced::action).or_else(|_| decode_as(&plain, |same| Some((same, None))))
     }
 }
 
 fn decode_as<A: DeserializeOwned>(
-    bytes: &[u8],
+    plain: &Value,
     action_of: impl FnOnce(A) -> Option<(Action, Option<Sealings>)>,
 ) -> Result<Option<OldCommand>, FormatError> {
-    let PlainCommand { request, at, by, source, action: (fields, action) } = old::decode("Command", bytes)?;
+    let PlainCommand { request, at, by, source, action: (fields, action) } = edit::read(plain)?;
     let source = match fields {
         Some(FurtherFields { credential }) => Source::new(source.node, source.address).with(credential),
         None => with_credential_in_address(&source),
@@ -142,6 +160,11 @@ impl Replaced {
             Self::ImportKeys(keys) => Action::ImportKeys(without_notes(keys)),
             Self::Filing(filing, sealings) => return Some((filing.action()?, Some(sealings))),
             Self::JoinSources { links, facts, sealings } => {
+                let listed = |fact| match fact {
+                    OldFact::Listed(machine, listing) => Some(DeviceFact(machine, listing)),
+                    OldFact::Key(..) => None,
+                };
+                let facts = facts.into_iter().filter_map(listed).collect();
                 return Some((Action::JoinSources { links, facts }, Some(sealings)));
             }
         };

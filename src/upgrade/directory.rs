@@ -23,10 +23,11 @@ use strongroom_values::ids::LogPosition;
 
 use crate::agreement::Standing;
 use crate::cut_over::{Conversion, CutOver};
-use crate::levels::LEVEL_OF_0_4;
+use crate::levels::{Converted, LEVEL_OF_0_4};
 use crate::load::bytes_of_lines;
 use crate::old_log::OldLog;
-use crate::{OldEntry, Replay, blocking, converted, is_of_earlier_release, loaded};
+use crate::replay::converted_and_counted;
+use crate::{OldEntry, Replay, blocking, is_of_earlier_release, loaded};
 
 /// Bytes of entries that are read at once.
 const READ_BYTES: usize = 1024 * 1024;
@@ -180,8 +181,14 @@ struct Tail {
 }
 
 fn execute_tail(log: &Log, view: &View) -> Result<Tail, StoreError> {
-    let (mut replay, mut state, mut membership, mut executed) =
-        (Replay::behind(view), converted(view)?, None, 0);
+    let (mut state, Converted { ties, proposals }) = converted_and_counted(view)?;
+    tracing::info!(
+        ties,
+        proposals,
+        "the users of computers were converted. A user with a tie gets that key, and a proposal gives none until an officer \
+         confirms it; `strongroom machine unassigned` lists the computers that need one"
+    );
+    let (mut replay, mut membership, mut executed) = (Replay::behind(view), None, 0);
     for entry in log.entries(view.position().map_or(0, |at| at.index + 1), u64::MAX, READ_BYTES) {
         let (position, record) = entry.map_err(StoreError::Log)?;
         replay.include(&mut state, position, &record)?;

@@ -2,20 +2,22 @@
 
 use bytes::{Buf as _, Bytes};
 use strongroom_domain::access::credentials::source::Credential;
+use strongroom_domain::access::disclosure::reason_for;
+use strongroom_domain::access::records::reason::{Problem, Reason};
 use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey, disputed};
 use strongroom_domain::apply::unchecked;
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::{Action, Command, Escrow, Reply, Reveal, SalvagedKey};
-use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::policy::{Operation, allows, must_name_user};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::state::{RowsExt as _, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_rows::{Tables, TablesMut};
 use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
-use strongroom_values::ids::{KeyId, LogPosition, RequestId};
+use strongroom_values::ids::{KeyId, LogPosition, RequestId, Role};
 use strongroom_values::key_state::KeyState;
 use uuid::Uuid;
 
@@ -41,9 +43,10 @@ impl<'a> OldEntry<'a> {
     /// Executes its commands by today's rules. `state` must have been [converted](crate::converted).
     ///
     /// The log does not say what the old node answered. `level` is the feature level that it had, and follows the raises in
-    /// the log. At level 14 today's rules decide as that node did, though a denial may have other words, and so its audit
-    /// record another hash. Below it, the old node may have granted what today's rules refuse. Then a reveal is recorded
-    /// as shown, and a key is stored as disputed. Anything else stays refused.
+    /// the log. At level 14 today's rules decide as that node did, except that a user without a tie may have got a key,
+    /// and that a denial may have other words, and so its audit record another hash. Below it, the old node may have granted
+    /// more that today's rules refuse. Such a reveal is recorded as shown, and such a key is stored as disputed. Anything
+    /// else stays refused.
     ///
     /// # Errors
     /// [`StoreError::Entry`] if it does not decode; [`StoreError::State`] if `state` cannot be read.
@@ -61,7 +64,11 @@ impl<'a> OldEntry<'a> {
                     unchecked::audit(state, self.position, &old.command, event)?;
                 }
             } else if *level == LEVEL_OF_0_4 {
-                old.apply(state, self.position)?;
+                if !(may_have_had_key(state, &old.command)?
+                    && record_refused_reveals(state, self.position, &old)?)
+                {
+                    old.apply(state, self.position)?;
+                }
             } else {
                 // Up to level 12, an agent or an importer without a credential had a certificate that was issued by hand.
                 if old.command.lacks_credential() {
@@ -102,16 +109,8 @@ fn execute_generously(
     if lookup::cluster(state)?.is_none_or(|cluster| cluster.name != command.by.cluster) {
         return old.apply(state, position).map(drop);
     }
-    let reveals = reveals_in(command);
-    if !reveals.is_empty() && !matches!(old.apply(&mut DryRun(state), position)?, Reply::Revealed(_)) {
-        let mut is_recorded = false;
-        for (request, reveal) in reveals {
-            let single = Command { request, ..command.clone() };
-            is_recorded |= unchecked::record_as_shown(state, position, &single, &reveal)?;
-        }
-        if is_recorded {
-            return Ok(());
-        }
+    if record_refused_reveals(state, position, old)? {
+        return Ok(());
     }
     let (keys, reply) = (keys_in(command, position), old.apply(state, position)?);
     // Every release that has this command has asked for the sealings too, and has then proposed it again.
@@ -120,6 +119,35 @@ fn execute_generously(
         return Ok(());
     }
     keys.into_iter().try_for_each(|offered| keep_as_disputed(state, position, command, offered))
+}
+
+/// If today's rules refuse the reveals of a command, records them as shown. Returns whether it has.
+fn record_refused_reveals(
+    state: &mut impl TablesMut,
+    position: LogPosition,
+    old: &OldCommand,
+) -> Result<bool, StateError> {
+    let (reveals, mut is_recorded) = (reveals_in(&old.command), false);
+    if !reveals.is_empty() && !matches!(old.apply(&mut DryRun(state), position)?, Reply::Revealed(_)) {
+        for (request, reveal) in reveals {
+            let single = Command { request, ..old.command.clone() };
+            is_recorded |= unchecked::record_as_shown(state, position, &single, &reveal)?;
+        }
+    }
+    Ok(is_recorded)
+}
+
+/// Whether `command` asks for a key for a user who has no tie to it, but may have got it by the rules of 0.4.0.
+fn may_have_had_key(rows: &dyn Rows, command: &Command) -> Result<bool, StateError> {
+    let (Action::Reveal(reveal) | Action::Escalate(reveal)) = &command.action else { return Ok(false) };
+    let user = match command.by.role {
+        Role::SelfService => command.by.user(),
+        role => reveal.user.clone().filter(|_| must_name_user(role)),
+    };
+    let Some((user, key)) = user.zip(lookup::key(rows, reveal.key_id)?) else { return Ok(false) };
+    let reason = reason_for(rows, &key, &user, command.at)?;
+    Ok(reason.problem() == Some(Problem::NoConfirmedUser)
+        && !matches!(reason, Reason::NoUser | Reason::OtherAccount))
 }
 
 /// The keys that `command` asks to see. Each has a request ID of its own, which is the same in every retry.

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use rmpv::Value;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use strongroom_domain::access::approvals::UserChanges;
@@ -26,7 +27,6 @@ use strongroom_domain::access::people::{Person, PersonIndex};
 use strongroom_domain::access::records::control::Control;
 use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::access::records::key_past::KeyPast;
-use strongroom_domain::access::records::machine_access::MachineAccess;
 use strongroom_domain::access::records::usage::Usage;
 use strongroom_domain::apply::ImportChanges;
 use strongroom_domain::apply::unapplied::Unapplied;
@@ -50,7 +50,7 @@ use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::salvage::{AwaitedPast, Decision, HandedOver, LastEnding, LastErasure};
 use strongroom_domain::state::features::{FeatureLevelRecord, ReviewRecord};
-use strongroom_domain::state::keyed::Keyed;
+use strongroom_domain::state::keyed::{Keyed, KeyedRow};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Row, Rows, Table};
 use strongroom_rows::encoding::FormatError;
@@ -60,8 +60,10 @@ use strongroom_store::rewritten::PutRow;
 use strongroom_store::view::View;
 use strongroom_values::ids::Timestamp;
 
-use crate::levels::{IndexProgress, ReleaseProgress};
+use crate::levels::{IndexProgress, UnfinishedReleases};
 use crate::old;
+use crate::old::access::{Evidence, KeyEvidence, convert_denial, strip_usage};
+use crate::old::edit::{self, field};
 
 /// Releases after 0.2.0 kept their new tables in this one, each under its number. Under the number of an older table, they
 /// kept further fields of its rows.
@@ -151,7 +153,9 @@ pub(crate) fn load_row(
         let Some(value) = old.get(HOST, &[&[table], key].concat())? else {
             return Ok(FurtherFields::default());
         };
-        Ok(decode::<Keyed<FurtherFields>>(HOST, "Hosted", &value)?.row)
+        let (_, mut fields) = hosted(&value).map_err(unreadable(HOST))?;
+        field(&mut fields, "denial").into_iter().for_each(convert_denial);
+        edit::read(&fields).map_err(unreadable(HOST))
     };
     match (table, key) {
         (AUDIT, _) => {
@@ -172,9 +176,17 @@ pub(crate) fn load_row(
         }
         // The further fields of those four.
         (HOST, [AUDIT | 10 | 13 | 16, ..]) => Ok(()),
-        (HOST, [6, ..]) => row.same::<Keyed<KeyPast>>(),
+        (HOST, [6, ..]) => row.edited(|row, key, mut past| {
+            if let Some(evidence) = KeyEvidence::take(&mut past)? {
+                row.add(&Keyed { key: KeyEvidence::row_key(key), row: evidence });
+            }
+            edit::read::<KeyPast>(&past)
+        }),
         (HOST, [36, ..]) => row.same::<Keyed<Namesakes>>(),
-        (HOST, [38, ..]) => row.same::<Keyed<Usage>>(),
+        (HOST, [38, ..]) => row.edited(|_, _, mut usage| {
+            strip_usage(&mut usage);
+            edit::read::<Usage>(&usage)
+        }),
         (HOST, [39, ..]) => row.same::<Keyed<Disabled>>(),
         (HOST, [140, ..]) => row.same::<Keyed<Decision>>(),
         (HOST, [141, ..]) => row.same::<Keyed<HandedOver>>(),
@@ -187,11 +199,14 @@ pub(crate) fn load_row(
         (HOST, [163, ..]) => row.same::<Keyed<Listed>>(),
         (HOST, [164, ..]) => row.same::<Keyed<FormerLinks>>(),
         (HOST, [165, ..]) => row.same::<Keyed<Wave>>(),
-        (HOST, [166, ..]) => row.same::<Keyed<AwaitedPast>>(),
+        (HOST, [166, ..]) => row.edited(|_, _, mut awaited| {
+            field(&mut awaited, "past").map(KeyEvidence::take).transpose()?;
+            edit::read::<AwaitedPast>(&awaited)
+        }),
         (HOST, [170, ..]) => row.same::<Keyed<ImportChanges>>(),
         (HOST, [171, ..]) => row.same::<Keyed<DirectoryRun>>(),
         (HOST, [172, ..]) => row.same::<Keyed<FormerHolder>>(),
-        (HOST, [173, ..]) => row.same::<Keyed<ReleaseProgress>>(),
+        (HOST, [173, ..]) => row.edited(|_, _, _| Ok(UnfinishedReleases {})),
         (1, _) => row.same::<ClusterRecord>(),
         (2, _) => row.same::<Heads>(),
         (3, _) => row.same::<KeyringRecord>(),
@@ -225,7 +240,17 @@ pub(crate) fn load_row(
         (35, _) => row.same::<EnrolmentKeyRecord>(),
         (36, _) => row.same::<DeviceRecord>(),
         (37, _) => row.same::<BackupRecord>(),
-        (38, _) => row.same::<MachineAccess>(),
+        (38, _) => {
+            let split = edit::tree("MachineAccess", value).and_then(Evidence::split);
+            let (access, mut evidence) = split.map_err(unreadable(table))?;
+            if let Some(usage) = old.get(HOST, &[&[table], &access.key()[..]].concat())? {
+                let usage = hosted(&usage).and_then(|(_, usage)| edit::read(&usage));
+                evidence.usage = Some(usage.map_err(unreadable(HOST))?);
+            }
+            row.add(&Keyed { key: Evidence::row_key(&access.machine), row: evidence });
+            row.add(&access);
+            Ok(())
+        }
         (39, _) => row.same::<Person>(),
         (40, _) => row.same::<PersonIndex>(),
         (41, _) => row.same::<AuditExpiry>(),
@@ -271,10 +296,31 @@ impl OldRow<'_> {
         } else {
             old::type_of(self.table).map_err(|error| StateError(error.into()))?
         };
-        let row = change(decode(self.table, name, self.value)?);
-        (self.put)(R::TABLE as u8, &row.key(), record::encode(&row));
+        self.add(&change(decode(self.table, name, self.value)?));
         Ok(())
     }
+
+    /// Puts what `change` makes of the key and the plain record of a row in [`HOST`].
+    fn edited<R: KeyedRow>(
+        &mut self,
+        change: impl FnOnce(&mut Self, &[u8], Value) -> Result<R, FormatError>,
+    ) -> Result<(), StateError> {
+        let (key, plain) = hosted(self.value).map_err(unreadable(HOST))?;
+        let row = change(self, &key, plain).map_err(unreadable(HOST))?;
+        self.add(&Keyed { key, row });
+        Ok(())
+    }
+
+    fn add<R: Row>(&mut self, row: &R) {
+        (self.put)(R::TABLE as u8, &row.key(), record::encode(row));
+    }
+}
+
+/// The key and the plain record of a row in [`HOST`].
+fn hosted(value: &[u8]) -> Result<(Vec<u8>, Value), FormatError> {
+    let mut tree = edit::tree("Hosted", value)?;
+    let row = field(&mut tree, "row").map_or(Value::Nil, |row| std::mem::replace(row, Value::Nil));
+    Ok((edit::read::<Keyed<Option<bool>>>(&tree)?.key, row))
 }
 
 fn decode<P: DeserializeOwned>(table: u8, name: &str, value: &[u8]) -> Result<P, StateError> {

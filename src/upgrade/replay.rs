@@ -10,7 +10,7 @@ use strongroom_store::view::View;
 use strongroom_values::ids::{LogPosition, Timestamp};
 
 use crate::OldEntry;
-use crate::levels::{raise_level, stored_level};
+use crate::levels::{Converted, raise_level, stored_level};
 
 /// Whether `rows` have the feature level of an earlier release.
 fn are_old(rows: &dyn Rows) -> Result<bool, StoreError> {
@@ -25,11 +25,16 @@ pub fn readable(view: &View) -> Result<Box<dyn Rows + Send>, StoreError> {
 
 /// The rows of `view` in today's format, for further changes.
 pub fn converted(view: &View) -> Result<Transaction, StoreError> {
+    Ok(converted_and_counted(view)?.0)
+}
+
+/// As [`converted`], with what has become of the assignments.
+pub(crate) fn converted_and_counted(view: &View) -> Result<(Transaction, Converted), StoreError> {
     let mut state = Transaction::over(view.clone());
     // The earliest time dates the conversion directly after the last command. With the time of day, a right that the
     // conversion ends would seem to have ended just now, and a salvage would also end one that was given since.
-    raise_level(&mut state, Timestamp(0), view.position().unwrap_or_default())?;
-    Ok(state)
+    let counts = raise_level(&mut state, Timestamp(0), view.position().unwrap_or_default())?;
+    Ok((state, counts))
 }
 
 /// Makes the changes of the log entries behind a state.

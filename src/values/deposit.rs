@@ -71,6 +71,9 @@ pub struct RowNotes {
     pub is_retired: Option<bool>,
     /// What it means if the key is stored under another machine.
     pub rename: Renaming,
+    /// The source's own ID for the computer. Rows with the same ID are about one computer, whatever it is called.
+    #[serde(default)]
+    pub object: Option<uuid::Uuid>,
 }
 
 /// Whether a key under another machine means that its computer was renamed. That holds only if the source no longer has

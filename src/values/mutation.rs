@@ -75,22 +75,10 @@ mutations! {
     ForgetRequests = "forget-requests",
     /// A vote is not persisted.
     ForgetVote = "forget-vote",
-    /// The users of a new disk get the keys of the one before.
+    /// An import or an officer ties the older keys of a drive too.
     GiveKeysOfOldDisks = "give-keys-of-old-disks",
-    /// An import or an officer gives the keys of every later installation.
-    GiveLaterInstallations = "give-later-installations",
-    /// The owner of one of Entra's devices gets the keys of all that have its name.
-    IgnoreListings = "ignore-listings",
-    /// A user gets the key of a drive that was locked whenever they had the machine.
-    GiveLockedDrives = "give-locked-drives",
     /// A new machine of another domain takes the name without a domain.
     GiveNameToNewcomer = "give-name-to-newcomer",
-    /// A user gets keys that were retired before the assignment began.
-    GiveRetiredKeys = "give-retired-keys",
-    /// The users of a self-named device get keys that it has not sent.
-    GiveUnprovedKeys = "give-unproved-keys",
-    /// All users of a machine get the keys of any device that claims its name.
-    GiveWithheldKeys = "give-withheld-keys",
     /// The policy's `domains` give a person the known name of another.
     GuessKnownNames = "guess-known-names",
     /// Two machines of one name are one, whatever their serial numbers.
@@ -111,38 +99,32 @@ mutations! {
     KeepIdOfList = "keep-id-of-list",
     /// A released name keeps its assignments.
     KeepLeaversMachines = "keep-leavers-machines",
-    /// A newer import leaves the users of older ones.
-    KeepOlderImports = "keep-older-imports",
     /// The newest report of any device is that of its machine.
     KeepOneReport = "keep-one-report",
     /// An officer's removal ends no assignment.
     KeepRemovedUsers = "keep-removed-users",
-    /// A removed person never gets the computer again by signing in.
-    KeepRemovedUsersOut = "keep-removed-users-out",
     /// A local read is labelled as a quorum read.
     LabelLocalQuorum = "label-local-quorum",
-    /// The main user lapses like a visitor.
-    LapseMainUser = "lapse-main-user",
     /// An import changes the users of any number of machines.
     LetImportsChangeAll = "let-imports-change-all",
-    /// An officer's assignment gives no key of an unproved device.
-    LetOfficersWait = "let-officers-wait",
     /// A person grants their own request.
     LetOneBeTwo = "let-one-be-two",
     /// Any later device replaces a silent one.
     LetStrangersReplace = "let-strangers-replace",
     /// An installed snapshot does not remove the rows that were there before (openraft's sledstore).
     MergeSnapshot = "merge-snapshot",
-    /// A new system volume ends no assignment.
+    /// A new system volume ends no tie.
     MissNewVolume = "miss-new-volume",
     /// A node accepts entries that contradict what it knows to be committed.
     MixHistories = "mix-histories",
-    /// No assignment lapses.
+    /// The next user's sign-ins end no tie.
     NeverLapse = "never-lapse",
+    /// A newcomer's sign-in leaves the ties of others in force.
+    NeverRest = "never-rest",
+    /// A restore suspends no tie.
+    NeverSuspend = "never-suspend",
     /// The applied position is written separately from the rows, and before them (etcd 3.5.0 to 3.5.2).
     PositionApart = "position-apart",
-    /// No sign-in ends an imported assignment.
-    PreferImports = "prefer-imports",
     /// A device that has enrolled under a name keeps all others out.
     RefuseNamesakes = "refuse-namesakes",
     /// A reveal can be repeated without a limit.
@@ -161,6 +143,10 @@ mutations! {
     SnapshotUnsynced = "snapshot-unsynced",
     /// An import makes a second machine of a renamed computer.
     SplitRenamedMachines = "split-renamed-machines",
+    /// The first sign-in makes a tie.
+    TieAtOnce = "tie-at-once",
+    /// A device that sends a revealed secret ties its users to that key.
+    TieRevealedKeys = "tie-revealed-keys",
     /// The help desk is not told why a user gets no key.
     WithholdReasons = "withhold-reasons",
 }

@@ -68,7 +68,7 @@ async fn an_escrow_and_a_check_in_of_an_enrolled_device_stay_within_their_budget
         };
         devices.push((test.client(&rollout.enrol(&key.machine).await, &[1]), key, round));
     }
-    check(&test, ("an escrow", DEVICES), [21, 13, 9, 10, 1150, 1200], async {
+    check(&test, ("an escrow", DEVICES), [25, 13, 9, 10, 1150, 1250], async {
         for (client, key, round) in &mut devices {
             round.receipts.push(client.escrow(key).await.expect("stored"));
         }
@@ -111,7 +111,7 @@ fn report(round: &QuietRound) -> String {
 async fn an_importers_escrow_stays_within_its_budget() {
     let test = one_node().await;
     let client = test.client("importer", &[1]);
-    check(&test, ("an importer's escrow", DEVICES), [20, 13, 10, 11, 1150, 1250], async {
+    check(&test, ("an importer's escrow", DEVICES), [23, 13, 10, 11, 1150, 1250], async {
         for n in 0..DEVICES {
             client.escrow(&key_of(n)).await.expect("stored");
         }
@@ -122,7 +122,7 @@ async fn an_importers_escrow_stays_within_its_budget() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_of_a_table_stays_within_its_budget() {
     let test = one_node().await;
-    let nights = [("a row", [16, 13, 9, 8, 1000, 1060]), ("a repeated row", [10, 13, 4, 3, 420, 440])];
+    let nights = [("a row", [20, 13, 9, 8, 1000, 1060]), ("a repeated row", [14, 13, 4, 3, 420, 440])];
     for (night, (what, budgets)) in nights.into_iter().enumerate() {
         // The same file again would only resume the first import.
         let file = table(COMPUTERS) + &"\n".repeat(night);
@@ -134,7 +134,7 @@ async fn a_row_of_a_table_stays_within_its_budget() {
 async fn a_computer_of_intune_stays_within_its_budget() {
     let test = one_node().await;
     let nights =
-        [("a computer", [57, 42, 51, 22, 2700, 2900]), ("a repeated computer", [33, 42, 41, 8, 1900, 1950])];
+        [("a computer", [50, 42, 51, 17, 2000, 2200]), ("a repeated computer", [28, 42, 41, 5, 1050, 1100])];
     for (night, (what, budgets)) in (1..).zip(nights) {
         let file = intune_export(COMPUTERS, night);
         check(&test, (what, COMPUTERS), budgets, async { import(&test, "json", &file) }).await;

@@ -183,7 +183,7 @@ fn import_ldap(test: &TestCluster, options: &[&str]) -> Command {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_again() {
+async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_assigned_again() {
     needs!("curl");
     let (controller, section) = domain().await;
     controller.state().objects.extend((2..=4).flat_map(computer));
@@ -226,8 +226,13 @@ async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_a
     assert_eq!(import(&[]).0["people"]["ended"], 1);
     assert_eq!(failure(&reveal()).0, 4);
     controller.state().objects.insert(1, deleted);
-    import(&[]);
-    assert!(reveal().status.success());
+    let enable_and_assign = || {
+        import(&[]);
+        assert_eq!(failure(&reveal()).0, 4, "the computer may have changed hands meanwhile");
+        let added = test.strongroom("officer", &[1], &["machine", "user", "add", "PC-00001", r"CORP\user1"]);
+        assert!(added.status.success() && reveal().status.success(), "{added:?}");
+    };
+    enable_and_assign();
 
     assert!(sign_in(&test, "user", "user1", PASSWORD).contains("PC-00001"));
     let set = |control: &str| {
@@ -239,8 +244,7 @@ async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_a
     assert_eq!(failure(&reveal()).0, 4);
     assert!(!visit(&test, "user", "/self", &[]).contains("PC-00001"), "her session has stopped");
     set("512");
-    import(&[]);
-    assert!(reveal().status.success());
+    enable_and_assign();
 
     let undone =
         test.strongroom("importer", &[1], &["import", "undo", first["import"].as_str().expect("an id")]);

@@ -280,7 +280,8 @@ async fn a_rotation_by_command_line() {
         json(&output)["key_id"].as_str().expect("an id").to_owned()
     };
     let agent = |arguments: &[&str]| json(&test.strongroom("agent-PC-0001", &ALL, arguments));
-    let first = escrow(1, &["--user", r"CORP\user1"]);
+    let first = escrow(1, &[]);
+    json(&test.strongroom("officer", &ALL, &["machine", "user", "add", MACHINE, r"CORP\user1"]));
     let recover = ["recover", &first, "--reason", "locked out", "--user", r"CORP\user1"];
     let index = json(&test.strongroom("helpdesk", &ALL, &recover))["freshness"]["applied"].to_string();
     let owed = agent(&["rotation", "owed", "--machine", MACHINE, "--min-index", &index]);

@@ -230,26 +230,32 @@ test("an officer assigns a user and releases a name, and an auditor only reads",
   assert.equal((await cluster.ok("auditor", access)).assignments[1].end_cause, "released");
 });
 
-test("a user whom the reports have not named for six weeks is listed, and gets no key", async () => {
+test("a user after whom somebody else has signed in is listed, and gets no key", async () => {
   const [{ machine }, path] = [key(7), "/api/v1/assignments/lapsed"];
   const agent = await cluster.issue("agent", machine);
   await cluster.ok(agent, "/api/v1/keys", { body: { ...key(7), user: null } });
-  for (const [user, days] of Object.entries({ "CORP\\former": 42, "CORP\\present": 0 })) {
-    const at = new Date(Date.now() - days * 86_400_000);
-    await cluster.ok(agent, "/api/v1/compliance", { body: { ...DOCUMENT, machine, at, users: [user] } });
-  }
   const ask = (/** @type {string} */ user) => cluster.call("helpdesk", reveal(7), { body: { reason: "x", user } });
+  await cluster.cli("officer", "machine", "user", "add", machine, "CORP\\former");
+  assert.equal((await ask("CORP\\former")).status, 200);
+  const report = { ...DOCUMENT, machine, at: new Date(), users: ["CORP\\present"] };
+  await cluster.ok(agent, "/api/v1/compliance", { body: report });
+  await cluster.cli("officer", "machine", "user", "add", machine, "CORP\\present");
   assert.equal((await ask("CORP\\former")).status, 403, BROKEN);
   assert.equal((await ask("CORP\\present")).status, 200);
-  const { assignments, next } = await cluster.ok("auditor", path);
-  assert.deepEqual([assignments.length, assignments[0]?.user, next], [1, "CORP\\former", null]);
+  const listed = async () => {
+    /** @type {{assignments: {machine: string, user: string}[], next: null}} */
+    const { assignments, next } = await cluster.ok("auditor", path);
+    assert.equal(next, null);
+    return assignments.filter((own) => own.machine === machine).map(({ user }) => user);
+  };
+  assert.deepEqual(await listed(), ["CORP\\former"]);
   assert.equal((await cluster.call("helpdesk", path)).status, 403);
 
   const people = `${cluster.dir}/people.csv`;
   fs.writeFileSync(people, "SamAccountName,other_names\nCORP\\present,CORP\\former\n");
   await cluster.cli("importer", "import", "people", people);
   assert.equal((await ask("CORP\\former")).status, 200);
-  assert.deepEqual((await cluster.ok("auditor", path)).assignments, [], "she gets the key under her other name");
+  assert.deepEqual(await listed(), [], "she gets the key under her other name");
 });
 
 test("a reveal waits for a second person", async () => {

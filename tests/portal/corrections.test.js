@@ -13,6 +13,8 @@ const PACKAGE = "AAH+/w==";
 const access = (/** @type {{machine: string}} */ { machine }) => `/api/v1/machines/${machine}/access`;
 const shown = (/** @type {{machine: string}} */ pc) => cluster.ok("auditor", access(pc));
 const short = (/** @type {{key_id: string}} */ { key_id }) => key_id.slice(0, 8).toUpperCase();
+const assign = (/** @type {{machine: string, user: string}} */ { machine, user }) =>
+  cluster.cli("officer", "machine", "user", "add", machine, user);
 
 /** @param {object[]} keys */
 function imported(keys, correct = false) {
@@ -140,6 +142,9 @@ test("the command line undoes a wrong correction, and each secret opens where it
   assert.ok((await cluster.cli("importer", "import", "list")).includes(id.slice(0, 8)));
   await cluster.cli("officer", "import", "undo", id.slice(0, 8));
   await hasExactly(right);
+  // The first key has never left its computer. The user of a key that has moved returns as a proposal.
+  assert.equal((await shown(right[69])).people[0].answer.reason, "proposed");
+  await assign(right[69]);
   for (const n of [0, 69]) {
     const user = await cluster.issue("self-service", right[n].user.replace("\\", "/"));
     assert.equal(await secretOf(right[n], user), right[n].secret);
@@ -149,13 +154,16 @@ test("the command line undoes a wrong correction, and each secret opens where it
 });
 
 test("a key is moved, withdrawn and restored, and opens with its package", async () => {
-  const [moved, { machine }] = [{ ...key(2), package: PACKAGE }, key(3)];
+  const [moved, { machine }] = [{ ...key(2), volume: "D:", package: PACKAGE }, key(3)];
   await imported([moved, key(3)]);
   const user = await cluster.issue("self-service", "CORP/user3");
   const change = (/** @type {object} */ body) => cluster.ok("officer", `/api/v1/keys/${short(moved)}/change`, { body });
   assert.equal((await change({ change: "move", machine, dry_run: true })).keys.length, 2);
   assert.equal(await secretOf(moved, user), undefined, BROKEN);
   await change({ change: "move", machine });
+  assert.equal(await secretOf(moved, user), undefined, `${BROKEN}: a move makes no tie`);
+  await assign(key(3));
+  assert.equal(await secretOf(moved, user), moved.secret);
   await change({ change: "withdraw", reason: "mistyped" });
   assert.equal(await secretOf(moved, user), undefined, BROKEN);
   await change({ change: "restore" });
@@ -234,6 +242,8 @@ test("only an officer changes the life or the name of a machine, also in a dry r
 test("an officer asks for new keys, retires a computer, takes that back, and marks it as lost", async () => {
   const pc = key(10);
   await fromDevice(pc);
+  await assign(pc);
+  assert.deepEqual((await shown(pc)).keys[0].users, [pc.user]);
   const page = await pageOf("officer", pc);
   await act(page, "Rotate keys");
   await says(page, "Key rotation pending since");
@@ -251,7 +261,7 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   assert.deepEqual(await compliant(), [0, 0]);
   assert.deepEqual((await shown(pc)).keys[0].users, []);
   await act(page, "Return to service");
-  assert.deepEqual((await shown(pc)).keys[0].users, [pc.user]);
+  assert.deepEqual((await shown(pc)).keys[0].users, [], BROKEN);
   await act(page, "Mark as lost");
   await page.getByLabel("How it was lost or stolen").fill("Left on a train");
   await press(page, "Mark as lost");

@@ -116,6 +116,9 @@ test("one field takes a computer or a user, and says which key opens the disk to
   await cluster.ok("importer", "/api/v1/compliance", { body });
   await cluster.escrow({ ...key(13), machine, user });
   await cluster.ok("importer", `/api/v1/keys/${key(13).key_id}/confirm`, { body: { machine } });
+  // A newer key ends the imported ties to all keys but those that the computer reports.
+  const both = { ...volume, recovery_keys: [key(3).key_id, key(13).key_id] };
+  await cluster.ok("importer", "/api/v1/compliance", { body: { ...body, at: new Date(), volumes: [both] } });
   await cluster.escrow({ ...key(14), machine, user, pending: true });
   const page = await signedIn(cluster, "helpdesk");
   for (const words of [" pc-0003 ", "PC-0003$", '"PC-0003"', "ＰＣ－０００３", "User3", "user3@corp.example", user]) {
@@ -203,7 +206,7 @@ test("end users get keys of their own computers only, after the notice", async (
   assert.doesNotMatch((await cluster.call(profile, "/api/v1/requests")).text, /PC-0002/);
   await says(
     await signedIn(cluster, await cluster.issue("self-service", "LAB/user7")),
-    "No computer is assigned to LAB\\user7",
+    "No key is available to LAB\\user7",
   );
 });
 

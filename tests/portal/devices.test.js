@@ -102,7 +102,7 @@ test("a refused device is a finding of its computer, until one enrols", async ()
   assert.doesNotMatch(await report(), /PC-0006/);
 });
 
-test("an officer chooses between a renamed computer and the one that has its old name", async () => {
+test("an assignment gives no key while a renamed computer and another with its old name share a record", async () => {
   const { machine } = key(7);
   const tls = await claim(7, 7);
   const body = { machine, name: "LT-7", at: new Date(), policy: { enforcement: "enforced" }, volumes: [] };
@@ -110,21 +110,21 @@ test("an officer chooses between a renamed computer and the one that has its old
   await claim(7, 109);
 
   const page = await signedIn(cluster, "officer");
-  await page.goto(`/computer?name=${machine}`);
-  await act(page, "Assign a user");
-  await page.getByLabel("User name").fill("CORP\\kim");
-  await press(page, "Find");
-  await page.locator("#meant").selectOption("LT-7");
+  /** Assigns Kim, and returns the IDs of the keys that she then gets. */
+  const assign = async () => {
+    await page.goto(`/computer?name=${machine}`);
+    await act(page, "Assign a user");
+    await page.getByLabel("User name").fill("CORP\\kim");
+    await press(page, "Find");
+    await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: /^Assign/ }).click()]);
+    /** @type {{keys: {key_id: string, users: string[]}[]}} */
+    const { keys } = await cluster.ok("auditor", `/api/v1/machines/${machine}/access`);
+    return keys.filter(({ users }) => users.includes("CORP\\kim")).map(({ key_id }) => key_id);
+  };
+  assert.deepEqual(await assign(), [], BROKEN);
   await inspect(page, "machine-two-computers");
-  await press(page, "Assign this name anyway");
-  await says(page, "CORP\\kim gets the key");
-  const { keys } = await cluster.ok("auditor", `/api/v1/machines/${machine}/access`);
-  const given = keys.filter((/** @type {{users: string[]}} */ own) => own.users.includes("CORP\\kim"));
-  assert.deepEqual(
-    given.map((/** @type {{key_id: string}} */ own) => own.key_id),
-    [key(7).key_id],
-    BROKEN,
-  );
+  await cluster.cli("officer", "machine", "device", "reject", machine);
+  assert.deepEqual(await assign(), [key(7).key_id]);
 });
 
 test("a user who is refused a reinstalled computer's key is told why, and the advised step gives it", async () => {
@@ -133,8 +133,8 @@ test("a user who is refused a reinstalled computer's key is told why, and the ad
   await cluster.escrow(key(21));
   await claim(21, 121, "");
   const wanted = { ...key(121), machine, user };
-  const why = "does not get the key, because a new installation sent this key after they were assigned";
-  const step = "If the user is right, an officer assigns them to the computer with";
+  const why = "does not get the key, because nothing shows that this key of the computer is theirs";
+  const step = "If the computer is theirs, an officer can assign them to it with";
 
   const desk = await signedIn(cluster, "helpdesk");
   await ask(desk, wanted);
@@ -155,14 +155,14 @@ test("a user who is refused a reinstalled computer's key is told why, and the ad
   const access = () => cluster.ok("auditor", `/api/v1/machines/${machine}/access`);
   const { people, problems } = await access();
   const [exception] = people[0].exceptions;
-  assert.deepEqual([exception.reason, exception.cause], ["other-installation", "later-installation"]);
+  assert.deepEqual([exception.reason, exception.cause], ["other-key", "other-key"]);
   assert.ok(oneLine(await cluster.cli("auditor", "machine", "show", machine)).includes(why));
   // The imported key still has its user, so the only open problem is the device.
   const kinds = (/** @type {{kind: string}[]} */ listed) => listed.map(({ kind }) => kind);
   assert.deepEqual(kinds(problems), ["unverified-device"]);
   const page = await signedIn(cluster, "officer");
   await page.goto(`/computer?name=${machine}`);
-  await says(page, "because a new installation sent this key", "Unverified device. An officer checks");
+  await says(page, "because nothing shows that this key", "Unverified device. An officer checks");
   await inspect(page, "machine-later-installation");
 
   await accept(machine);

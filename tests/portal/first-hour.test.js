@@ -265,8 +265,14 @@ test("the move from MBAM serves its script, and keeps technicians from becoming 
   assert.equal(commands.length, 4);
   for (const command of commands) await type("mbam", command.replace(/\w+\.csv/, `${dir}/$&`));
   await eventually(async () => assert.ok(await isDone("import")));
-  const shown = await cluster.cli("admin", "machine", "show", "PC-0001");
-  assert.match(shown, /user1 gets the key.*tech-tom does not get the key/s);
+  const show = () => cluster.cli("admin", "machine", "show", "PC-0001");
+  const proposed = await show();
+  assert.match(proposed, /user1 does not get the key, because an import lists them/);
+  assert.doesNotMatch(proposed, /tech-tom/);
+  const proposals = `${dir}/proposals.json`;
+  fs.writeFileSync(proposals, await cluster.cli("admin", "machine", "unassigned", "--proposed", "--output", "json"));
+  await cluster.cli("admin", "machine", "user", "add", "--from", proposals);
+  assert.match(await show(), /user1 gets the key/);
 });
 
 test("the suggested enrolment key enrols several computers, and the move from MBAM counts them", async () => {

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
-import { ask, hides, inspect, press, says, search, signedIn } from "./browser.js";
-import { Cluster, eventually, key } from "./cluster.js";
+import { ask, inspect, press, says, search, signedIn } from "./browser.js";
+import { BROKEN, Cluster, eventually, key } from "./cluster.js";
 import { certificates, MailServer, Webhook } from "./receivers.js";
 
 const [cluster, mail, chat] = [new Cluster(), new MailServer(), new Webhook()];
@@ -104,17 +104,16 @@ test("every page, command and message on the way to a key says that its computer
   const [desk, officer] = [await signedIn(cluster, "helpdesk"), await signedIn(cluster, "officer")];
   const newest = async () => (await cluster.ok("officer", "/api/v1/approvals")).requests[0];
 
-  // A loss that is reported after the request.
+  // A loss that is reported after the request cancels it.
   await ask(desk, guarded);
   await says(desk, "Why it needs approval: The policy requires approval");
   await eventually(() => assert.match(mail.text, /Why it needs approval: the policy .*\nComputer: PC-0021/));
   assert.doesNotMatch(mail.text + (await cluster.cli("officer", "approval", "list")), /stolen/i);
+  const { approval } = await newest();
   await cluster.cli("officer", "machine", "lost", guarded.machine);
   await officer.goto("/approvals?still=1");
-  await says(officer, BANNER, "Why it needs approval: The computer is reported lost or stolen");
-  const { lost, approval } = await newest();
-  assert.deepEqual([lost, approval.causes], [true, ["lost"]]);
-  await cluster.cli("officer", "approval", "reject", approval.id);
+  await says(officer, `${guarded.machine}\nLost or stolen\nhelpdesk: Forgotten PIN\nExpired`);
+  await assert.rejects(cluster.cli("officer", "approval", "grant", approval.id), BROKEN);
 
   // A loss before the request, in the portal.
   await cluster.cli("officer", "machine", "lost", laptop.machine);
@@ -161,10 +160,11 @@ test("every page, command and message on the way to a key says that its computer
   await cluster.cli("officer", "approval", "grant", id);
   const { left_out } = await cluster.ok("helpdesk-advanced", `/api/v1/reveals/${id}`, { body: {} });
   assert.match(left_out[0].why, CAUSE);
-  const user = await signedIn(cluster, await cluster.issue("self-service", "CORP/user20"));
-  await user.getByLabel("Forgotten PIN").check();
-  await user.getByRole("checkbox").check();
-  await user.locator("form.kept button").click();
-  await user.getByText(CAUSE).waitFor();
-  await hides(user, laptop);
+  const profile = await cluster.issue("self-service", "CORP/user20");
+  const user = await signedIn(cluster, profile);
+  assert.equal(await user.locator("[name=key]").count(), 0, BROKEN);
+  const reveal = `/api/v1/keys/${laptop.key_id}/reveal`;
+  const { status, text } = await cluster.call(profile, reveal, { body: { reason: "Forgotten PIN" } });
+  assert.equal(status, 403, BROKEN);
+  assert.match(text, /is reported lost/);
 });

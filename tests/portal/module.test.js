@@ -146,5 +146,9 @@ test("a report may have a placeholder as serial number, an error, and the names 
   ]) {
     assert.equal((await call("compliance", { ...report(8), ...more })).outcome, "newest");
   }
+  const { people } = await cluster.ok("auditor", `/api/v1/machines/${key(8).machine}/access`);
+  const ada = people.find((/** @type {{user: string}} */ { user }) => user === "corp.example\\ada.o'neil");
+  assert.equal(ada.answer.reason, "too-few-days");
+  await cluster.cli("officer", "machine", "user", "add", key(8).machine, ada.user);
   assert.equal((await find(`user=${encodeURIComponent("ada.o'neil@corp.example")}`))[0].key_id, key(8).key_id);
 });

@@ -363,15 +363,19 @@ test("only an officer changes the users and devices of a computer, and releases 
   await page.getByLabel("User name").fill("CORP\\guest");
   await press(page, "Find");
   await press(page, "Assign this name anyway");
-  assert.equal(await secretFor("CORP\\guest"), key(30).secret);
-  await confirm(page, "Remove CORP\\guest");
+  // An officer gives only the newest key of a drive.
   assert.equal(await secretFor("CORP\\guest"), undefined, BROKEN);
+  assert.equal(await secretFor("CORP\\guest", 130), key(130).secret);
+  await confirm(page, "Remove CORP\\guest");
+  assert.equal(await secretFor("CORP\\guest", 130), undefined, BROKEN);
   await says(page, "removed by an officer", "Unverified");
   await inspect(page, "machine-access");
   assert.match(await findings(), /key-not-proved/);
   await press(page, "Accept");
   await says(page, "Named or accepted by an officer");
   assert.doesNotMatch(await findings(), /key-not-proved/);
+  assert.equal(await secretFor("CORP\\claimed", 130), undefined, `${BROKEN}: accepting a device makes no tie`);
+  await cluster.cli("officer", "machine", "user", "add", machine, "CORP\\claimed");
   // The imported key is of the installation before.
   assert.equal(await secretFor("CORP\\claimed"), undefined, BROKEN);
   assert.equal(await secretFor("CORP\\claimed", 130), key(130).secret);

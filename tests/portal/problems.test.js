@@ -247,6 +247,7 @@ test("an officer assigns a user from the list of computers whose key goes to nob
       serial: null,
       key_id,
       last_user: null,
+      user: "",
       reason: "no-user",
       cause: "no-assignment",
       problem: "no-confirmed-user",

@@ -1,8 +1,9 @@
 // Why a person does or does not get a key: on a computer's page, at the desk, in the trail and on the command line.
 
 import assert from "node:assert/strict";
+import fs from "node:fs";
 import { after, before, test } from "node:test";
-import { ask, hides, inspect, says, signedIn } from "./browser.js";
+import { ask, hides, inspect, press, says, search, signedIn } from "./browser.js";
 import { BROKEN, Cluster, key } from "./cluster.js";
 
 const cluster = new Cluster();
@@ -88,5 +89,47 @@ test("the advanced desk is warned of a recent removal if it names nobody", async
     await ask(page, harmless);
     await says(page, harmless.secret);
     assert.equal(await page.locator(".note.warn").count(), 0);
+  }
+});
+
+test("the desk is told why a listed user has no tie, can ask for approval, and gets the key once there is one", async () => {
+  const [listed, shared] = [key(3), key(4)];
+  const newcomer = { ...shared, user: "CORP\\newcomer" };
+  await cluster.escrow({ ...listed, user: null });
+  fs.writeFileSync(`${cluster.dir}/users.csv`, `machine,users\n${listed.machine},${listed.user}\n`);
+  await cluster.cli("importer", "import", "csv", `${cluster.dir}/users.csv`);
+  const agent = await cluster.issue("agent", shared.machine);
+  await cluster.ok(agent, "/api/v1/keys", { body: { ...shared, user: null } });
+  await cluster.cli("officer", "machine", "user", "add", shared.machine, shared.user);
+  const report = { machine: shared.machine, at: new Date(), policy: { enforcement: "enforced" }, volumes: [] };
+  await cluster.ok(agent, "/api/v1/compliance", { body: { ...report, users: [newcomer.user] } });
+
+  const desk = await signedIn(cluster, "helpdesk");
+  for (const { name, caller, why } of [
+    { name: "proposed", caller: listed, why: "an import lists them for this computer, and no officer has confirmed" },
+    { name: "resting", caller: shared, why: "the computer may have changed hands" },
+    { name: "too-few-days", caller: newcomer, why: "they have not yet signed in" },
+  ]) {
+    const refusal = `${caller.user} does not get the key, because ${why}`;
+    await search(desk, caller.user);
+    await inspect(desk, `found-${name}`);
+    await says(desk, refusal, "To ask for approval, search for the key ID");
+    await ask(desk, caller);
+    await hides(desk, caller);
+    await says(desk, refusal, "Ask for approval");
+    await inspect(desk, `denied-${name}`);
+    const own = await signedIn(cluster, await cluster.issue("self-service", caller.user.replace("\\", "/")));
+    assert.equal(await own.locator("[name=key]").count(), 0, BROKEN);
+    await inspect(own, `self-${name}`);
+
+    await cluster.cli("officer", "machine", "user", "add", caller.machine, caller.user);
+    await ask(desk, caller);
+    await says(desk, caller.secret);
+    await own.reload();
+    await inspect(own, "self-tied");
+    for (const label of ["Forgotten PIN", caller.machine, "I will not share this key"])
+      await own.getByLabel(label).check();
+    await press(own, "Show my key");
+    assert.deepEqual(await own.locator(".digits").allTextContents(), caller.secret.split("-"));
   }
 });

@@ -131,7 +131,7 @@ test("a successor with a leaver's address is refused until it is released, and i
   const answer = await (await page.request.post("/self", { form })).text();
   assert.deepEqual(await cluster.reveals(key(3)), [], BROKEN);
   assert.match(answer, /None of your computers has a key with this ID/);
-  await says(page, "No computer is assigned");
+  await says(page, "No key is available");
   await old.reload();
   await says(old, SSO);
   await says(await signIn(leaver), "Your name belongs to another account");
@@ -173,7 +173,7 @@ test("after a rename a user has the computers of both names", async () => {
   const own = await cluster.ok("helpdesk-advanced", `/api/v1/keys/${key(5).key_id}/reveal`, { body });
   const other = await cluster.ok("helpdesk-advanced", `/api/v1/keys/${key(15).key_id}/reveal`, { body });
   assert.ok(!own.stranger, own.stranger);
-  assert.deepEqual([other.users.length, other.stranger], [1, other.users[0]]);
+  assert.deepEqual([other.users, other.stranger], [[], "corp.example\\user5"]);
 });
 
 test("without a majority a new colleague signs in and reveals, and is bound once there is one", async () => {

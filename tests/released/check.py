@@ -48,6 +48,29 @@ def difference(was, now, path=""):
     return next(filter(None, (difference(was, now, path) for path, was, now in pairs)), "")
 
 
+def with_ties(was, now, may_lose_all=False):
+    """The answer `was`, without what the upgrade to ties changes on purpose. `check_decisions` tests what that means.
+
+    A list of users may have another order, and lack those who had expired. It must not have a new user.
+    """
+    if isinstance(was, list) and isinstance(now, list) and len(was) == len(now):
+        return [with_ties(*pair, may_lose_all) for pair in zip(was, now)]
+    if not (isinstance(was, dict) and isinstance(now, dict)):
+        return was
+    # `machine show` and `person show` have one assignment for each account now, and other reasons. The users of one of their
+    # keys are those with a tie, which may be nobody.
+    is_shown = "assignments" in was
+    kept = {
+        name: value if name == "document" else with_ties(value, now.get(name), may_lose_all or is_shown)
+        for name, value in was.items()
+        if not (is_shown and name in ("assignments", "people", "problems"))
+    }
+    users = now.get("users")
+    if isinstance(was.get("users"), list) and isinstance(users, list) and set(users) <= set(was["users"]):
+        kept["users"] = users if users or may_lose_all else was["users"]
+    return kept
+
+
 def documents(text):
     """The JSON documents that `text` consists of: reports print one a line, other commands one of many lines."""
     found, decoder = [], json.JSONDecoder()
@@ -148,6 +171,8 @@ class Released(Cluster):
         with open(self.path("EXPECTED.json"), encoding="utf-8") as file:
             self.expected = json.load(file)
         self.keys = self.expected["keys"]
+        # The nodes have executed the old commands by today's rules.
+        self.is_replayed = False
 
     @classmethod
     @contextlib.contextmanager
@@ -203,7 +228,7 @@ class Released(Cluster):
         for asked in (asked for asked in self.expected["answers"] if asked["command"] not in changed):
             now, error = self.ask(asked["profile"], *asked["command"].split())
             # Without an answer: it changes with the time.
-            wrong = error or "answer" in asked and difference(asked["answer"], now)
+            wrong = error or "answer" in asked and difference(with_ties(asked["answer"], now, self.is_replayed), now)
             check(asked["command"], not wrong, wrong)
 
     def check_keys(self):
@@ -212,7 +237,8 @@ class Released(Cluster):
             found, error = self.ask("auditor", "find", "--machine", machine)
             found = {key["key_id"]: key for document in found for key in document["keys"]}
             for key_id, key in self.keys.items():
-                if key["machine"] == machine and (differs := error or difference(key["found"], found.get(key_id))):
+                now = found.get(key_id)
+                if key["machine"] == machine and (differs := error or difference(with_ties(key["found"], now), now)):
                     wrong[key_id] = differs
         check("each key has its machine, volume, kind, state and users", not wrong, wrong)
 

@@ -24,6 +24,9 @@ import outside
 from check import NODES, PATIENCE_SECONDS, REASON, Cluster, check, difference, run_script
 from check_5651a1f import SecondRelease
 
+# The profiles whose reveals do not depend on the users of a computer.
+ROLES_WITHOUT_USER = ("helpdesk-advanced", "officer", "auditor", "operator", "importer")
+
 
 def outcome(cluster: Cluster, keys: dict[str, Any], profile: str, key_id: str, user: str | None = None) -> str:
     """`shown`, `denied`, or else what went wrong."""
@@ -34,7 +37,42 @@ def outcome(cluster: Cluster, keys: dict[str, Any], profile: str, key_id: str, u
     return "denied" if error.startswith("exit code 4:") else str(error)
 
 
-def check_decisions(cluster: Cluster, expected: dict[str, Any]) -> None:
+def assignments_of(cluster: Cluster, machine: str, user: str | None) -> list[Any]:
+    """The current assignments of a computer; only those of `user`, if that is given."""
+    said, _ = cluster.ask("officer", *(("person", "show", user) if user else ("machine", "show", machine)))
+    return [
+        one for answer in said for one in answer["assignments"] if one["machine"] == machine and not one["ended_at"]
+    ]
+
+
+def is_proposed(cluster: Cluster, machine: str, user: str | None) -> bool:
+    """For a refused user: whether a proposal waits for an officer, or an import has tied the drive's newest key."""
+    return any(one["source"] == "import" for one in assignments_of(cluster, machine, user))
+
+
+def is_on_unverified_device(cluster: Cluster, machine: str, user: str | None) -> bool:
+    """Such a user gets no proposal, because the device may be a stranger's. Sign-ins on three days give its key."""
+    said, _ = cluster.ask("officer", "machine", "show", machine)
+    unverified = {one["id"] for answer in said for one in answer["devices"] if one["standing"] == "unproved"}
+    return any(one["by"] in unverified for one in assignments_of(cluster, machine, user))
+
+
+def confirm(cluster: Cluster, keys: dict[str, Any], key_id: str, user: str) -> str | None:
+    """An officer says that the computer of a key is the user's. Returns the error, if that fails."""
+    error: str | None = cluster.ask("officer", "machine", "user", "add", keys[key_id]["machine"], user)[1]
+    return error
+
+
+def resume_ties(cluster: Cluster) -> None:
+    _, error = cluster.ask("officer", "machine", "user", "resume")
+    check("an officer resumes the ties that the restore has suspended", not error, error)
+
+
+def check_decisions(cluster: Cluster, expected: dict[str, Any], is_replayed: bool = False) -> None:
+    """Whoever was refused a key is still refused. Whoever got one still gets it, or has a proposal waiting.
+
+    A log that is replayed from its start has no old assignments to convert, so a user may be left without either.
+    """
     decisions = expected["decisions"]
     outcomes = [outcome(cluster, expected["keys"], one["profile"], one["key"], one["user"]) for one in decisions]
     # A reveal that needs a second person has the exit code of a denial, and leaves a request.
@@ -46,7 +84,16 @@ def check_decisions(cluster: Cluster, expected: dict[str, Any]) -> None:
         if now == "denied" and (decision["key"], profile) in waiting:
             now = "approval"
         who = f"{profile} for {user}" if user else profile
-        check(f"{decision['why']}: {who}: {decision['outcome']}", now == decision["outcome"], now)
+        holds, machine = now == decision["outcome"], expected["keys"][decision["key"]]["machine"]
+        if not holds and now == "denied" and (user or profile not in ROLES_WITHOUT_USER):
+            holds = (
+                is_replayed or is_proposed(cluster, machine, user) or is_on_unverified_device(cluster, machine, user)
+            )
+        check(f"{decision['why']}: {who}: {decision['outcome']}", holds, now)
+    served = [now for decision, now in zip(decisions, outcomes, strict=True) if decision["user"] and now == "shown"]
+    were_served = [one for one in decisions if one["user"] and one["outcome"] == "shown"]
+    print(f"  MEASURED: {len(served)} of {len(were_served)} named users get their key without an officer")
+    check("some users get their key without an officer", bool(served) or len(were_served) < 10, len(were_served))
 
 
 def check_access(released: SecondRelease) -> None:
@@ -55,12 +102,13 @@ def check_access(released: SecondRelease) -> None:
     check_decisions(released, expected)
     for bound in expected["accounts"]:
         said = []
+        error = confirm(released, expected["keys"], bound["key"], bound["name"])
         # The other account comes first. It would get a name that is not bound.
         for account in (bound["other"], bound["holder"]):
             token = outside.bearer(expected["provider"], time.time(), account, bound["name"])
             path = f"/api/v1/keys/{bound['key']}/reveal"
             said.append(released.web(1, "POST", path, json.dumps({"reason": REASON}), token)[0])
-        check(f"{bound['name']} belongs to its account", said == [403, 200], said)
+        check(f"{bound['name']} belongs to its account", said == [403, 200], error or said)
 
     def is_served(node: int, profile: str) -> bool:
         # A node may refuse in the handshake.
@@ -84,10 +132,16 @@ def check_changes(released: SecondRelease) -> None:
     keys, undo, retired, purged = (released.expected[name] for name in ("keys", "undo", "retired", "purged"))
     _, error = released.ask("importer", "import", "undo", undo["import"])
     now = [outcome(released, keys, "helpdesk", key, undo["user"]) for key in (undo["key"], undo["withdrawn"])]
-    check("an import of then is undone, and the earlier user is back", now == ["shown", "denied"], error or now)
+    holds = now == ["denied", "denied"] and is_proposed(released, keys[undo["key"]]["machine"], undo["user"])
+    check("an import of then is undone, and the earlier user is back as a proposal", holds, error or now)
+    error = confirm(released, keys, undo["key"], undo["user"])
+    now = [outcome(released, keys, "helpdesk", key, undo["user"]) for key in (undo["key"], undo["withdrawn"])]
+    check("an officer confirms it, which gives no key of the undone import", now == ["shown", "denied"], error or now)
     _, error = released.ask("officer", "machine", "reactivate", retired["machine"])
-    back = outcome(released, keys, "helpdesk", retired["key"], retired["user"])
-    check("a retired machine comes back with its user", back == "shown", error or back)
+    now = [outcome(released, keys, "helpdesk", retired["key"], retired["user"])]
+    error = error or confirm(released, keys, retired["key"], retired["user"])
+    now.append(outcome(released, keys, "helpdesk", retired["key"], retired["user"]))
+    check("a retired machine comes back, and its user with an officer's word", now == ["denied", "shown"], error or now)
     fresh = {"machine": "FRESH", "key_id": str(uuid.uuid4()), "secret": "-".join(["000121"] * 8)}
     rows = ("{machine},C:,{key_id},{secret}\n".format(**row) for row in (purged, fresh))
     table = Path(released.scratch, "purged.csv")
@@ -113,6 +167,11 @@ def check_level_14(released: SecondRelease) -> None:
     account = renamed["former_name"].split("\\")[1]
     row = f"{account}@corp.example,{account},S-1-5-21-1-2-3-9000"
     error = import_table(released, "people", "UserPrincipalName,SamAccountName,SID", row)
+    if outcome(released, keys, "helpdesk", renamed["key"], renamed["user"]) == "denied":
+        check(
+            "the renamed user has a proposal", is_proposed(released, keys[renamed["key"]]["machine"], renamed["user"])
+        )
+        error = error or confirm(released, keys, renamed["key"], renamed["user"])
     now = [outcome(released, keys, "helpdesk", renamed["key"], renamed[who]) for who in ("user", "former_name")]
     holds = not error and now == ["shown", "denied"]
     check("a new employee gets a renamed user's former name, but not the computer", holds, error or now)
@@ -120,8 +179,13 @@ def check_level_14(released: SecondRelease) -> None:
     for leaver in released.expected["offboarded"]:
         error = import_table(released, "csv", "machine,users", "{machine},{user}".format(**leaver))
         now = outcome(released, keys, "helpdesk", leaver["key"], leaver["user"])
-        holds = not error and now == ("shown" if leaver["is_rehired"] else "denied")
-        check(f"an import assigns the offboarded {leaver['user']} only after a rehire", holds, error or now)
+        check(
+            f"a list of names gives the offboarded {leaver['user']} no key", not error and now == "denied", error or now
+        )
+        if leaver["is_rehired"]:
+            error = confirm(released, keys, leaver["key"], leaver["user"])
+            now = outcome(released, keys, "helpdesk", leaver["key"], leaver["user"])
+            check(f"an officer assigns the rehired {leaver['user']}", now == "shown", error or now)
 
     def purge() -> str | None:
         ask = ("machine", "purge", elsewhere["machine"])
@@ -232,8 +296,10 @@ class WithRoots(SecondRelease):
             time.sleep(0.2)
 
 
-def check_running(released: SecondRelease, changed: Iterable[str] = ()) -> None:
+def check_running(released: SecondRelease, changed: Iterable[str] = (), is_restored: bool = False) -> None:
     released.check_contents(changed)
+    if is_restored:
+        resume_ties(released)
     check_access(released)
     check_changes(released)
     if released.expected.get("feature_level", 12) >= 14:
@@ -286,6 +352,7 @@ def check_own_ca(own: Cluster) -> None:
     check("the backup is restored, with the fingerprint of the first CA", not error, error)
     if not error:
         own.start(1)
+        resume_ties(own)
         check_decisions(own, expected)
 
 
@@ -309,10 +376,13 @@ def main(program: str, archive: str) -> None:
             keep_to_some_keys(released)
             if released.check_restore(released.path("cluster.backup.gz")):
                 # A restore draws a new data key.
-                (check_running if is_long else SecondRelease.check_contents)(released, changed=["keyring status"])
+                if is_long:
+                    check_running(released, ["keyring status"], is_restored=True)
+                else:
+                    released.check_contents(["keyring status"])
     with WithRoots.unpacked(program, archive, "from the logs") as released:
         if released.check_replay() and is_long:
-            check_decisions(released, released.expected)
+            check_decisions(released, released.expected, is_replayed=True)
     if not is_long:
         return
     with WithRoots.unpacked(program, archive, "restored then") as released:

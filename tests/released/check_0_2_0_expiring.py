@@ -11,7 +11,7 @@ import os
 from pathlib import Path
 from typing import Any
 
-from check import NODES, REASON, check, difference, run_script
+from check import NODES, REASON, check, difference, run_script, with_ties
 from check_0_2_0 import outcome, recipients_in_force
 from check_5651a1f import SecondRelease
 from make_cluster import set_clock_after, until, version_of
@@ -30,7 +30,7 @@ def check_census(released: SecondRelease, saved: set[bytes]) -> None:
         (then,) = (one for one in released.expected["answers"] if one["command"].startswith(f"report {name} --at"))
         for node in NODES:
             now, error = released.ask("auditor", "report", *name.split(), nodes=[node])
-            wrong = error or difference(then["answer"][1:], now[1:])
+            wrong = error or difference(with_ties(then["answer"][1:], now[1:]), now[1:])
             check(f"report {name}: the census of node {node} has the figures of then", not wrong, wrong)
 
 

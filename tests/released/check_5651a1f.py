@@ -13,7 +13,7 @@ import shutil
 import ssl
 import tempfile
 
-from check import NODES, PATIENCE_SECONDS, Released, check, difference, run_script
+from check import NODES, PATIENCE_SECONDS, Released, check, difference, run_script, with_ties
 
 
 class SecondRelease(Released):
@@ -123,6 +123,7 @@ class SecondRelease(Released):
             shutil.rmtree(self.path(f"node-{node}", "data", "base"))
             if node != 2:
                 shutil.rmtree(self.path(f"node-{node}", "data", "snapshots"))
+        self.is_replayed = True
         if started := self.check_start():
             self.check_answers(())
             self.check_trail()
@@ -146,7 +147,8 @@ class WithNewFinding(SecondRelease):
         check("only IMP-0 has a new finding", [line["row"]["machine"] for line in new] == ["IMP-0"], error or new)
         if new:
             now[-1]["totals"]["rows"] -= 1
-            wrong = difference(findings["answer"], [line for line in now if line not in new])
+            now = [line for line in now if line not in new]
+            wrong = difference(with_ties(findings["answer"], now, self.is_replayed), now)
             check(findings["command"], not wrong, wrong)
 
 

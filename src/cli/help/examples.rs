@@ -69,6 +69,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
             "machine user add --from owners.csv --dry-run",
             r"machine user remove PC-0142 'CORP\ada'",
             r"machine user remove --from computers.txt --user 'CORP\tech'",
+            "machine user resume",
             "machine device accept PC-0142 DEVICE_ID",
             "machine device accept --from computers.txt",
             "machine device reject PC-0142 DEVICE_ID",

@@ -11,9 +11,9 @@ use strongroom_util::private_file::PermissionRule;
 use strongroom_values::secret::Secret;
 use strongroom_values::text::Utf8;
 
-use super::terminal::Terminal;
 use crate::input::{read, stdin_unbuffered};
 use crate::output::shown_path;
+use crate::terminal::Terminal;
 use crate::{Exit, Failure};
 
 /// Reads the identity in the file at `path`. `-` stands for standard input, and asks for it if that is a terminal.

@@ -26,7 +26,6 @@ mod server;
 mod service_user;
 mod setup;
 mod source;
-mod terminal;
 mod tpm;
 mod unseal;
 

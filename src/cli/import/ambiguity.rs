@@ -50,7 +50,7 @@ pub(super) async fn check<'a>(client: &Client, rows: impl Iterator<Item = &'a Ro
 /// How many computers `rows` would add.
 async fn added(client: &Client, rows: &[&Row]) -> Result<u64, Failure> {
     let counted =
-        client.count_import(&Vec::from_iter(rows.iter().map(|(_, row)| (None, row.clone())))).await?;
+        client.count_import(&Vec::from_iter(rows.iter().map(|(_, row)| ((None, None), row.clone())))).await?;
     let both = counted.made.zip(counted.with_rows);
     Ok(both.map_or(0, |(before, after)| after.machines_added.saturating_sub(before.machines_added)))
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use strongroom_client::{Client, Label};
-use strongroom_protocol::proto::ImportChanges;
+use strongroom_protocol::proto::{ForeseenKey, ImportChanges};
 use strongroom_values::ids::Timestamp;
 use strongroom_values::inventory::ImportedMachine;
 use strongroom_values::typed::lower;
@@ -16,8 +16,11 @@ const ROWS_PER_CALL_MAX: usize = 64;
 /// Longest wait for the first answer. A dry run needs no node.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a row says about its machine, with the date of its key.
-type ForeseenRow = (Option<Timestamp>, (ImportedMachine, Label));
+/// The key of a row and its date, if the row has them.
+pub(super) type DatedKey = (Option<ForeseenKey>, Option<Timestamp>);
+
+/// What a row says about its machine, with its key.
+type ForeseenRow = (DatedKey, (ImportedMachine, Label));
 
 /// The rows of a dry run.
 #[derive(Default)]
@@ -27,10 +30,10 @@ pub(super) struct ForeseenRows {
 }
 
 impl ForeseenRows {
-    pub(super) fn add(&mut self, made_at: Option<Timestamp>, row: (ImportedMachine, Label)) {
+    pub(super) fn add(&mut self, key: DatedKey, row: (ImportedMachine, Label)) {
         self.are_too_many |= self.rows.len() >= FORESEEN_MAX;
         if !self.are_too_many {
-            self.rows.push((made_at, row));
+            self.rows.push((key, row));
         }
     }
 }
@@ -65,7 +68,7 @@ impl<'a> Counter<'a> {
             add_difference(&mut all, (self.before, made));
         }
         // Each call has its own copy, so the rows of a machine go together. They come in the order of the import.
-        rows.sort_by_cached_key(|row| (host_of(row), row.0.is_none(), row.0));
+        rows.sort_by_cached_key(|row @ ((_, made_at), _)| (host_of(row), made_at.is_none(), *made_at));
         let mut rest = rows.as_slice();
         while !rest.is_empty() {
             let most = rest.len().min(ROWS_PER_CALL_MAX);

@@ -18,6 +18,7 @@ use strongroom_protocol::proto::{ImportChanges, WaitingUsers};
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::ids::{Invalid, MachineId, RequestId};
 use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::typed::lower;
 
 use super::changes::Counter;
 use super::counts::{ImportSummary, RecordCounts, text};
@@ -164,6 +165,7 @@ impl ImportRun {
             is_invalid,
             is_retired,
             rename,
+            object: None,
         }
     }
 
@@ -199,8 +201,21 @@ impl ImportRun {
             }
             let item = if rows.is_contested(&row) { ImportItem::Contested } else { ImportItem::Key };
             let source = rows.take_source();
-            let ImportRow { line, record, remark, device, label, notes } = row;
-            let written = Label { notes: self.row_notes(notes), ..label };
+            let ImportRow { line, mut record, remark, device, label, notes } = row;
+            let mut written = Label { notes: self.row_notes(notes), ..label };
+            if let Some(source) = &source {
+                let object = source
+                    .id
+                    .guid()
+                    .unwrap_or_else(|| RequestId::derived(&[lower(source.id.as_str()).as_bytes()]).0);
+                // Whoever enrolled a device may be a technician, so they are at most a proposal for its user.
+                written.notes.object = (!source.notes.names_enroller
+                    || matches!(record, ImportRecord::Key(_)))
+                .then_some(object);
+                if let ImportRecord::Key(key) = &mut record {
+                    key.deposit.user.take_if(|_| source.notes.names_enroller);
+                }
+            }
             let mut take = |item| {
                 self.count_record();
                 *self.state().unanswered.entry(line).or_default() += 1;

@@ -10,12 +10,14 @@ use strongroom_client::{
 };
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_import::ImportRows;
+use strongroom_protocol::proto::ForeseenKey;
 use strongroom_values::deposit::Renaming;
-use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::ids::MachineId;
 use strongroom_values::inventory::ImportedMachine;
 use tokio::sync::mpsc;
 use tonic::Code;
 
+use super::changes::DatedKey;
 use super::held::{HELD_MAX_KIB, HELD_OF_DIRECTORY_MAX_KIB, HeldRecords};
 use super::join::DeviceLinks;
 use super::run::{ImportItem, ImportRun, Purpose};
@@ -206,7 +208,7 @@ impl ImportRun {
             self.join(client, &mut machines).await?;
         }
         if !self.is_import() {
-            machines.into_iter().for_each(|(label, machine)| self.foresee(label.line, None, machine));
+            machines.into_iter().for_each(|(label, machine)| self.foresee(label.line, (None, None), machine));
             return Ok(());
         }
         let mut links = DeviceLinks::default();
@@ -243,22 +245,27 @@ impl ImportRun {
             for ((label, written), ImportedDeposit { deposit, machine_domain, made_at }) in
                 labels.into_iter().zip(keys)
             {
+                let key = ForeseenKey {
+                    key_id: deposit.key_id.map(|id| id.to_string()).unwrap_or_default(),
+                    volume: deposit.volume.to_string(),
+                    kind: deposit.kind.to_string(),
+                };
                 let mut machine = ImportedMachine {
                     machine: deposit.machine,
                     description: Default::default(),
                     users: Vec::from_iter(deposit.user),
                 };
                 machine.description.domain = machine_domain;
-                self.foresee(label.line, made_at, (machine, written));
+                self.foresee(label.line, (Some(key), made_at), (machine, written));
             }
         }
         Ok(())
     }
 
-    fn foresee(&self, line: u64, made_at: Option<Timestamp>, row: (ImportedMachine, Label)) {
+    fn foresee(&self, line: u64, key: DatedKey, row: (ImportedMachine, Label)) {
         let mut state = self.state();
         if self.purpose != Purpose::Verify && row.0.machine != MachineId::none() {
-            state.foreseen.add(made_at, row);
+            state.foreseen.add(key, row);
         }
         state.settle(line);
     }

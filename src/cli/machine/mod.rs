@@ -5,6 +5,7 @@ pub(super) mod list;
 mod many;
 pub(super) mod text;
 
+use crate::terminal::Terminal;
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
@@ -18,14 +19,14 @@ use self::many::Machines;
 use self::text::{day, encrypted_then, print};
 use super::output::{cell, table, term};
 use super::user::UserArgument;
-use super::{Failure, Global, Printer};
+use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MachineCommand {
     /// Accept or reject an unverified device: an agent that has not proved which computer it runs on.
     #[command(subcommand)]
     Device(DeviceCommand),
-    /// List the users whose access has expired, or who cannot get every current key of their computer.
+    /// List the users whom somebody else has replaced, or who cannot get every current key of their computer.
     Lapsed,
     /// List the active computers with their compliance status, model and problems.
     ///
@@ -60,7 +61,7 @@ pub(super) enum MachineCommand {
     /// Either a second officer runs the same command, or they run `approval grant` and you repeat the
     /// command.
     Purge(Machines),
-    /// Put retired or lost computers back into service.
+    /// Put retired or lost computers back into service. Their users must sign in or be assigned again.
     Reactivate(Machines),
     /// Rename a computer.
     Rename {
@@ -103,7 +104,11 @@ pub(super) enum MachineCommand {
     ///
     /// Assign users with `machine user add`. Its option --from accepts the output of this command with
     /// --output json.
-    Unassigned,
+    Unassigned {
+        /// List only the computers for which imports propose one user. `machine user add --from` confirms those users.
+        #[arg(long)]
+        proposed: bool,
+    },
     /// Assign a user to a computer, or remove one.
     #[command(subcommand)]
     User(UserCommand),
@@ -121,7 +126,7 @@ pub(super) struct OneMachine {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DeviceCommand {
-    /// Trust the device. Its users can then get all keys of the computer.
+    /// Trust the device. Its reports then count for the computer.
     Accept(DeviceArgs),
     /// Unassign the users that the device has reported, and revoke its enrolment if it has one. Its keys stay
     /// in escrow.
@@ -144,13 +149,22 @@ pub(super) struct DeviceArgs {
 pub(super) enum UserCommand {
     /// Assign a user to a computer.
     ///
-    /// The assignment does not expire when the user stops signing in. It lasts until an officer removes the
-    /// user, but can end 30 days after the computer is reinstalled.
+    /// The user gets the newest key of each drive, and the keys that its agent rotates to. That ends when an officer removes
+    /// the user, somebody else uses the computer on three days, or the computer is reinstalled.
     #[command(visible_alias = "assign")]
     Add(UserArgs),
     /// Unassign a user from a computer, and have the computer rotate its keys.
     #[command(visible_alias = "unassign")]
     Remove(UserArgs),
+    /// After a restore, give all users their keys again, without waiting for them to sign in.
+    ///
+    /// This also brings back access that ended after the backup was made. First repeat the removals, losses and
+    /// retirements since then, or run `strongroom salvage` on a newer disk.
+    Resume {
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -182,7 +196,8 @@ impl MachineCommand {
         let (machines, change, target, reason) = match self {
             Self::Departed => return departed(&client, printer).await,
             Self::Lapsed => return lapsed(&client, printer).await,
-            Self::Unassigned => return unassigned(&client, printer).await,
+            Self::Unassigned { proposed } => return unassigned(&client, proposed, printer).await,
+            Self::User(UserCommand::Resume { yes }) => return resume(&client, yes, printer).await,
             Self::List(args) => return args.run(&client, printer).await,
             Self::Show { machine } => {
                 return print(&client.show_machine(machine.as_str()).await?, false, printer);
@@ -221,6 +236,24 @@ impl UserArgs {
         let Some(user) = self.user.as_ref().or(self.user_of_all.as_ref()) else { return Ok(None) };
         Ok(Some(user.clone().resolve_person(client, printer).await?.into()))
     }
+}
+
+async fn resume(client: &Client, is_confirmed: bool, printer: Printer) -> Result<(), Failure> {
+    let question = "Users whose access ended after the backup was made will get their keys again. Resume all? Type yes: ";
+    let answer = || Terminal::open().and_then(|terminal| terminal.ask(question).ok());
+    if !is_confirmed && !answer().is_some_and(|answer| answer.eq_ignore_ascii_case("yes")) {
+        let why = "this also brings back access that ended after the backup was made, and was not confirmed. Nothing was changed";
+        return Err(Failure::new(Exit::Invalid, why)
+            .with_hint("run the command again and type yes at the prompt, or give --yes"));
+    }
+    let were_suspended = client.resume_ties().await?;
+    printer.result(&json!({ "were_suspended": were_suspended }), || {
+        String::from(if were_suspended {
+            "all users get their keys again"
+        } else {
+            "no restore has suspended the access of users"
+        })
+    })
 }
 
 async fn departed(client: &Client, printer: Printer) -> Result<(), Failure> {
@@ -279,28 +312,29 @@ async fn lapsed(client: &Client, printer: Printer) -> Result<(), Failure> {
     })
 }
 
-async fn unassigned(client: &Client, printer: Printer) -> Result<(), Failure> {
+async fn unassigned(client: &Client, only_proposed: bool, printer: Printer) -> Result<(), Failure> {
     let (mut machines, mut after) = (Vec::new(), String::new());
     loop {
         let page = client.unassigned(&after).await?;
-        machines.extend(page.machines);
+        machines.extend(page.machines.into_iter().filter(|own| !only_proposed || !own.user.is_empty()));
         after = page.next;
         if after.is_empty() {
             break;
         }
     }
     let row = |own: &UnassignedMachine| {
-        let [name, serial, user] = [&own.name, &own.serial, &own.last_user]
+        let [name, serial, last, proposed] = [&own.name, &own.serial, &own.last_user, &own.user]
             .map(|text| cell(Some(text).filter(|text| !text.is_empty())));
-        vec![own.machine.clone(), name, serial, user, own.problem.clone(), own.cause.clone()]
+        vec![own.machine.clone(), name, serial, last, proposed, own.problem.clone(), own.cause.clone()]
     };
     printer.result(&json!({ "machines": machines }), || match machines.as_slice() {
+        [] if only_proposed => "no proposal is waiting".to_owned(),
         [] => "every current key of an active computer is available to a user".to_owned(),
         all => format!(
             "{}\n\nAssign a user with `strongroom machine user add MACHINE USER`, or many with --from FILE.\n\
              For any other problem, `strongroom machine show MACHINE` gives the next step.",
             table(
-                &["MACHINE", "NAME", "SERIAL", "LAST USER", "PROBLEM", "CAUSE"],
+                &["MACHINE", "NAME", "SERIAL", "LAST USER", "PROPOSED", "PROBLEM", "CAUSE"],
                 &[],
                 all.iter().map(row).collect()
             )

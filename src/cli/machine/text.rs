@@ -1,6 +1,5 @@
 //! A machine, in words and tables.
 
-use strongroom_domain::access::Cause;
 use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyAnswer, KeyFacts, MachineFacts, UserFacts,
 };
@@ -49,9 +48,9 @@ fn text(machine: &MachineFacts) -> String {
     // The advice below has the IDs of a device or a disputed key, so it replaces the general step.
     let (device_advice, has_disputed_key) =
         (device_advice(machine), machine.keys.iter().any(|key| key.state == "disputed"));
-    let problems = machine.problems.iter().filter(|problem| match Cause::from_code(&problem.cause) {
-        Some(Cause::ConflictingKey) => !has_disputed_key,
-        Some(Cause::UnverifiedDevice) => device_advice.is_none(),
+    let problems = machine.problems.iter().filter(|problem| match problem.kind.as_str() {
+        "conflicting-key" => !has_disputed_key,
+        "unverified-device" => device_advice.is_none(),
         _ => true,
     });
     parts.extend(problems.map(|problem| {

@@ -19,6 +19,8 @@ pub enum AccessAction {
     /// Store people, each as a list of names. At most
     /// [`PEOPLE_PER_ENTRY_MAX`](strongroom_values::limits::PEOPLE_PER_ENTRY_MAX).
     ImportPeople(Vec<Vec<UserName>>),
+    /// An officer resumes all ties that a restore has suspended.
+    ResumeTies,
     /// An officer frees a name for another account.
     ReleasePerson {
         /// The name.

@@ -1,14 +1,24 @@
 //! Reads single rows about access. Each function fails only if the storage does.
 
-use strongroom_values::ids::{RequestId, Timestamp};
+use strongroom_values::ids::{MachineId, RequestId, Timestamp};
 use strongroom_values::tally::Slots;
 
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
+use crate::access::computer::Computer;
 use crate::access::credentials::source::SessionGeneration;
 use crate::access::disclosure::tallies::{DenialTally, RevealTally};
 #[doc(inline)]
 pub use crate::access::records::lookup::access;
+use crate::access::records::usage::Usage;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
+
+impl Computer {
+    /// The computer `machine`. It is empty if nothing is known about it.
+    pub fn read(rows: &dyn Rows, machine: &MachineId) -> Result<Self, StateError> {
+        Ok(Self::of(machine, (access(rows, machine)?, Usage::read(rows, &machine.row_key())?)))
+    }
+}
 
 /// The requests for approval that have not expired at `now`, granted or not, ordered by key.
 pub fn approvals(rows: &dyn Rows, now: Timestamp) -> Result<Vec<Approval>, StateError> {

@@ -46,7 +46,7 @@ pub use self::keys::escrow::{DISPUTED_MAX, SEALED_OVERHEAD_MAX_BYTES};
 pub use self::keys::escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
 pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest, with_new_sealing};
 use self::keys::{batch, escrow_many, reseal, rotation};
-pub use self::machines::changes::{ForeseenRow, ImportChanges};
+pub use self::machines::changes::{ForeseenKey, ForeseenRow, ImportChanges};
 pub use self::machines::inventory::MACHINES_PER_ENTRY_MAX;
 pub use self::machines::review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
 use self::machines::{correction, inventory, labels, review};
@@ -241,6 +241,7 @@ impl<'a> ApplyContext<'a> {
             Action::StoreRevokingList(list, part) => revocation::apply_revoking(self, list, part),
             Action::Access(action) => match action {
                 AccessAction::Change(machine, change) => machine_change::apply(self, machine, change),
+                AccessAction::ResumeTies => access::ties::resume_all(self),
                 AccessAction::Label(labels) => labels::apply(self, labels),
                 AccessAction::SignIn(name, claimed) => people::sign_in(self, name, claimed),
                 AccessAction::ImportPeople(people) => people::import(self, people),

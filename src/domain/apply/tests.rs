@@ -13,7 +13,7 @@ use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::disclosure::DENIALS_PER_HOUR_MAX;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::requests::REQUESTS_MAX;
-use crate::command::{ConfirmKey, Contact, Escrow, ImportOutcome, Reveal, SetPolicy, UploadOutcome};
+use crate::command::{ConfirmKey, Contact, ImportOutcome, Reveal, SetPolicy, UploadOutcome};
 use crate::keys::lookup::FIND_ROWS_MAX;
 use crate::keys::rotation::all_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
@@ -23,11 +23,6 @@ use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::reports::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, Query};
 use crate::state::{Row as _, Table};
 use crate::testing::{TestReplica, apply, command, escrow, machine, plain, report, reveal};
-
-/// An escrow that names a user of the machine.
-fn seen(user: String) -> Action {
-    Action::Escrow(Escrow { user: Some(user.parse().unwrap()), ..escrow(1) })
-}
 
 /// How many keys of the machine an escrow looks at.
 fn looked_at(replica: &TestReplica) -> usize {
@@ -271,7 +266,11 @@ fn an_import_forgets_no_user_that_a_device_named() {
     let mut replica = TestReplica::new();
     let user = |number: usize| format!(r"CORP\user{number}");
     for number in 2..USERS_PER_MACHINE_MAX {
-        replica.apply(Role::Importer, seen(user(number)));
+        let report = crate::testing::report(machine().as_str(), number as u64, 0);
+        compliance(
+            &mut replica,
+            vec![MachineReport { users: vec![user(number).parse().unwrap()], ..report }],
+        );
     }
     let named = |users: &[&str]| ImportedMachine {
         machine: machine(),

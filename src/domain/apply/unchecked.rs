@@ -1,6 +1,6 @@
 //! Changes that no caller can ask for. They are for data that was decided elsewhere, and skip the checks of a command.
 
-use strongroom_values::ids::{Identity, LogPosition, RequestId, Role, Timestamp};
+use strongroom_values::ids::{Identity, KeyId, LogPosition, RequestId, Role, Timestamp};
 
 use super::access::{AccessEdit, reveal};
 use super::{ApplyContext, salvage};
@@ -10,6 +10,7 @@ use crate::audit::AuditEvent;
 use crate::cluster::ClusterRecord;
 use crate::command::{Action, Command, Reveal, SalvagedKey};
 use crate::machines::MachineRecord;
+use crate::salvage::{Decision, HELD_INDEFINITELY, Subject};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, State, StateError};
 
@@ -63,22 +64,25 @@ pub fn keep_key(
     Ok(())
 }
 
-/// Applies `change` to a computer as it is at the time `at`. If that returns `true`, the computer is stored, together
-/// with the rows that follow from it. Nothing is audited.
-pub fn edit_computer(
+/// Stores `computer`, together with the rows that follow from it, as a change at the time `at` would. Nothing is audited.
+pub fn store_computer(
     state: &mut dyn State,
     (at, position): (Timestamp, LogPosition),
     machine: &MachineRecord,
-    change: impl FnOnce(&dyn Rows, &mut Computer) -> Result<bool, StateError>,
+    computer: Computer,
 ) -> Result<(), StateError> {
     let command = of_node(state, Source::new(0, ""), at)?;
     let mut context = ApplyContext::new(state, position, &command)?;
     let mut edit = AccessEdit::without_caller(&context, machine)?;
-    if change(context.state, &mut edit.access)? {
-        edit.finish(&mut context)?;
-    }
+    edit.access = computer;
+    edit.finish(&mut context)?;
     debug_assert_eq!(context.heads, context.heads_before);
     Ok(())
+}
+
+/// Keeps a purge from deleting `key` after any retirement that begins up to the time `until`, or after every one.
+pub fn hold_key(state: &mut dyn State, key: KeyId, until: Option<Timestamp>) -> Result<(), StateError> {
+    Decision::advance(state, &Subject::Hold(key).row_key(), until.unwrap_or(HELD_INDEFINITELY)).map(drop)
 }
 
 /// A command of the node in `source`. It only lends its identity and its time, and is never applied.

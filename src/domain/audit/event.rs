@@ -426,6 +426,11 @@ pub enum AuditEvent {
         /// The import that was undone.
         import: RequestId,
     },
+    /// Ties that a restore had suspended give their keys again.
+    TiesResumed {
+        /// For how many users a salvaged disk still had them; `None` if an officer resumed all.
+        users: Option<u64>,
+    },
     /// A key was disputed, withdrawn, or put back into use.
     KeyStateChanged {
         /// The key.

@@ -195,6 +195,7 @@ impl<'a> Facts<'a> {
             | AuditEvent::FeatureLevelRaised { .. }
             | AuditEvent::ImportBegun { .. }
             | AuditEvent::ImportUndone { .. }
+            | AuditEvent::TiesResumed { .. }
             | AuditEvent::KeyringRotated { .. }
             | AuditEvent::NodeAdmitted { .. }
             | AuditEvent::NodeRemoved { .. }

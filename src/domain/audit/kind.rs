@@ -82,6 +82,7 @@ impl AuditEvent {
             | UserAdded { .. }
             | UserRemoved { .. }
             | UsersRestored { .. }
+            | TiesResumed { .. }
             | ChangeSalvaged { .. }
             | BlockLifted { .. }
             | ControlSwitched { .. } => EventKind::Access,

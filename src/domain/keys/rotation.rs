@@ -178,11 +178,6 @@ pub(crate) fn archived_keys_of(
     index.iter().map(|row| key_of(rows, row.key_id)).collect()
 }
 
-/// Whether `key` is archived, and so not among the [recent keys](recent_keys_of) of its machine.
-pub(crate) fn is_archived(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
-    Ok(rows.row::<MachineKey>(&MachineKey::row_key(&key.machine, key.id))?.is_none())
-}
-
 /// Up to `limit` keys of `machine`, in any state. Once these are gone, the next call gives others.
 ///
 /// # Errors

@@ -9,12 +9,24 @@ use strongroom_values::ids::{Invalid, UserName};
 
 use super::document::{PATTERN_MAX_BYTES, PATTERNS_MAX};
 
+use crate::state::StateError;
+
 /// Names of domains, each with the domain that it stands for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Domains(BTreeMap<String, String>);
 
 impl Domains {
+    /// The `domains` of a stored policy, without parsing the rest of it.
+    pub(super) fn stored(policy: &str) -> Result<Self, StateError> {
+        #[derive(Deserialize)]
+        struct Part {
+            #[serde(default)]
+            domains: Domains,
+        }
+        serde_json::from_str(policy).map(|part: Part| part.domains).map_err(|error| StateError(error.into()))
+    }
+
     /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -5,7 +5,8 @@ use std::sync::{Arc, OnceLock};
 use serde::{Deserialize, Serialize, Serializer, ser};
 
 use super::PolicyRecord;
-use super::document::{LAPSE_DAYS_DEFAULT, Policy, UserRules};
+use super::document::{Policy, UserRules};
+use super::domains::Domains;
 use super::patterns::PatternSet;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -24,13 +25,15 @@ struct Parts {
     users: OnceLock<Arc<PreparedUserRules>>,
 }
 
-/// The policy's `users`, ready to be applied.
+/// The policy's `users` and `domains`, ready to be applied.
 #[derive(Debug)]
 pub(crate) struct PreparedUserRules {
-    /// The days after which the assignment of anybody but the primary user expires.
+    /// The days after which a sign-in no longer counts.
     pub lapse_days: u32,
     /// The accounts that never become users.
     pub never: PatternSet,
+    /// The domains that have two names.
+    pub domains: Domains,
 }
 
 /// The policy of reveals in force. Unlike [`lookup::policy`](super::lookup::policy), it is shared and not copied.
@@ -46,7 +49,9 @@ impl PreparedUserRules {
         get_or_parse(&parts.users, || {
             let json = parts.json.as_deref().filter(|json| json.contains(r#""users""#));
             let rules = json.map(UserRules::stored).transpose()?.unwrap_or_default();
-            Ok(Self { lapse_days: rules.lapse_days(), never: rules.never() })
+            let json = parts.json.as_deref().filter(|json| json.contains(r#""domains""#));
+            let domains = json.map(Domains::stored).transpose()?.unwrap_or_default();
+            Ok(Self { lapse_days: rules.lapse_days(), never: rules.never(), domains })
         })
     }
 }
@@ -58,12 +63,6 @@ fn get_or_parse<T>(
     match cell.get() {
         Some(parsed) => Ok(parsed.clone()),
         None => parse().map(|parsed| cell.get_or_init(|| Arc::new(parsed)).clone()),
-    }
-}
-
-impl Default for PreparedUserRules {
-    fn default() -> Self {
-        Self { lapse_days: LAPSE_DAYS_DEFAULT, never: PatternSet::default() }
     }
 }
 

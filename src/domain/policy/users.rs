@@ -34,7 +34,7 @@ impl UserRules {
         serde_json::from_str(policy).map(|part: Part| part.users).map_err(|error| StateError(error.into()))
     }
 
-    /// A visitor lapses this many days after the last sign-in. The main user of a computer never does.
+    /// After so many days without a sign-in, one sign-in of somebody else ends a user's ties.
     pub fn lapse_days(&self) -> u32 {
         self.lapse_days.unwrap_or(LAPSE_DAYS_DEFAULT)
     }

@@ -126,8 +126,6 @@ pub(crate) enum Subject<'a> {
     Purge(&'a MachineId),
     /// The user was assigned to the computer.
     Assignment(&'a MachineId, &'a UserName),
-    /// The users of the computer were restored.
-    Users(&'a MachineId),
     /// The person was erased.
     Person(&'a UserName),
     /// The account was enabled again.
@@ -180,7 +178,6 @@ impl<'a> Subject<'a> {
             MachineReactivated { machine } if role != Role::Officer => vec![Self::Retirement(machine)],
             MachineReactivated { machine } => vec![Self::Retirement(machine), Self::Loss(machine)],
             UserAdded { machine, user } => vec![Self::Assignment(machine, user)],
-            UsersRestored { machine, .. } => vec![Self::Users(machine)],
             PersonForgotten { name, .. } => vec![Self::Person(name)],
             _ => Vec::new(),
         }
@@ -207,7 +204,6 @@ impl<'a> Subject<'a> {
             Self::Loss(machine) => of(5, machine),
             Self::Retirement(machine) => of(6, machine),
             Self::Assignment(machine, user) => of(7, machine).text(&user.folded()),
-            Self::Users(machine) => of(8, machine),
             Self::Person(user) => start(9).text(&user.folded()),
             Self::Account(user) => start(10).text(&user.folded()),
             Self::Undo(import) => start(11).uuid(import.0),

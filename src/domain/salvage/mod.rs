@@ -5,7 +5,7 @@
 //! truncated from the log. Each is [read](ChangeReader) into [`LostChange`]s, and one command applies those. The source
 //! is not trusted, so:
 //!
-//! - No change gives a person access, and none deletes a key. A lost purge only retires its computer.
+//! - No change makes a tie, and none deletes a key. A lost purge only retires its computer.
 //! - A change that is in the audit trail of the cluster is not lost, and is skipped. So an old backup changes nothing.
 //! - A change takes effect only once, and not at all if the cluster has since made a decision about the same subject.
 //! - An old node hands over its changes automatically, so it is limited by a [`Quota`].
@@ -37,8 +37,6 @@ use strongroom_values::sealed::Fingerprint;
 
 pub(crate) use self::decisions::{Cost, HELD_INDEFINITELY, Subject};
 pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
-pub use self::machines::MachinePast;
-pub use self::moves::Misfiled;
 pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
@@ -48,7 +46,6 @@ use crate::access::people::leavers::Disabled;
 use crate::access::records::assignments::Assignment;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::life::{Loss, RetiredBy};
-use crate::access::records::renames;
 use crate::audit::journal::JournalEntry;
 pub use crate::state::decision::Decision;
 
@@ -127,8 +124,10 @@ pub enum Change {
     },
     /// An offline recipient was removed. A node repeats the removal, because it requires a new keyring.
     RecipientRemoved { recipient: String },
-    /// An assignment ended.
+    /// An assignment has ended, or one of its ties has, or they rest.
     AssignmentEnded { machine: MachineId, assignment: Box<Assignment> },
+    /// The source still has these ties of `user`, so a restore need not suspend them any longer.
+    TiesHeld { user: UserName, keys: Vec<KeyId> },
     /// An officer released the names of an account for reuse.
     PersonReleased { name: UserName, names: Vec<UserName>, keeps_machines: bool },
     /// An officer erased a person.
@@ -178,11 +177,8 @@ pub enum Change {
     },
     /// The compliance policy was replaced. Only its limits on what agents may change are salvaged.
     CompliancePolicySet { policy: String },
-    /// A computer existed and had these users. This precedes the other changes that need the computer's record.
-    MachinePast(Box<MachinePast>),
-    /// A rename or a release freed the ID `from` for another computer. See [`renames`]. The `keys` are some of the
-    /// computer's keys, and identify its record if a repeated import has recreated it.
-    MachineRenamed { from: MachineId, to: MachineId, is_taken: bool, keys: Vec<KeyId> },
+    /// A computer existed. This precedes the changes that need its record.
+    MachinePast { machine: MachineId, domain: String },
     /// A name of a disabled person was released or erased. The time of the change is when the account was marked as
     /// disabled. See [`FormerHolder`](crate::access::people::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
@@ -190,8 +186,6 @@ pub enum Change {
     /// purge. With `is_lasting`, the protection outlasts any retirement, because the next import may retire the
     /// computer again. The lost change itself is not repeated: an officer must do that.
     KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_lasting: bool },
-    /// A key was moved or withdrawn, so it is no evidence that its former computer was renamed.
-    KeyMisfiled(Misfiled),
     /// An import overruled a key, or the key became disputed, for example because a device sent another secret for its
     /// ID. A salvage marks the old secret as disputed, unless a device or an officer has confirmed it.
     KeyOverruled { key_id: KeyId, fingerprint: Fingerprint },
@@ -201,7 +195,6 @@ pub enum Change {
 // identifies a kind only by this text.
 const IMPORT_UNDONE: &str = "import-undone";
 const KEY_MOVED: &str = "key-moved";
-const KEY_MISFILED: &str = "key-misfiled";
 const KEYS_IN_USE: &str = "keys-in-use";
 
 impl LostChange {
@@ -281,6 +274,7 @@ impl Change {
             Self::ListStored { .. } => "revocation-list",
             Self::RecipientRemoved { .. } => "recipient-removed",
             Self::AssignmentEnded { .. } => "assignment-ended",
+            Self::TiesHeld { .. } => "ties-resumed",
             Self::PersonReleased { .. } => "person-released",
             Self::PersonForgotten { .. } => "person-forgotten",
             Self::MachineLost { .. } => "machine-lost",
@@ -295,12 +289,10 @@ impl Change {
             Self::SignedOut { .. } => "signed-out",
             Self::KeyGuarded { .. } => "key-guarded",
             Self::AccountDisabled { .. } => "account-disabled",
-            Self::MachinePast(_) => "machine-past",
-            Self::MachineRenamed { .. } => "machine-renamed",
+            Self::MachinePast { .. } => "machine-past",
             Self::CertificatesEnded { .. } => "certificates-ended",
             Self::KeysInUse { .. } => KEYS_IN_USE,
             Self::KeyOverruled { .. } => "key-overruled",
-            Self::KeyMisfiled(_) => KEY_MISFILED,
         }
     }
 
@@ -316,10 +308,8 @@ impl Change {
             | Self::MachineLost { machine, .. }
             | Self::MachineRetired { machine, .. }
             | Self::MachinePurged { machine, .. }
-            | Self::MachineRenamed { from: machine, .. }
-            | Self::KeyMisfiled(Misfiled { from: machine, .. })
+            | Self::MachinePast { machine, .. }
             | Self::KeyMoved { from: machine, .. } => Some(machine),
-            Self::MachinePast(past) => Some(&past.machine),
             _ => None,
         }
     }
@@ -333,7 +323,9 @@ impl Change {
                 format!("add another, and run `strongroom keyring recipient remove {recipient}`")
             }
             Self::PersonForgotten { name } => format!("run `strongroom person forget {name}`"),
-            Self::MachinePurged { machine, .. } => renames::advice(machine, machine),
+            Self::MachinePurged { machine, .. } => format!(
+"if a computer called {machine} is in use, run `strongroom machine reactivate {machine}`. Otherwise two officers run \
+ `strongroom machine purge {machine}`"),
             Self::KeyMoved { key_id, to, shares_name: true, .. } => format!(
                 "it is withheld, because {to} may hold two computers; rename the other one if it has the name, and run \
                  `strongroom key move {key_id} --to MACHINE`, or `strongroom key accept {key_id}` if the key is in its place"
@@ -354,12 +346,6 @@ impl Change {
                  policy show`, and set the policy again"
                     .to_owned()
             }
-            Self::MachineRenamed { from, to, .. } => renames::advice(from, to),
-            Self::KeyMisfiled(Misfiled { from, .. }) => format!(
-                "{from} has got another name while it had this key, so its record may hold two computers. If that name is wrong, \
-                 rename it back, and move the key. If the salvage still lists this, sort the record. {}",
-                renames::HOW_TO_REVIEW
-            ),
             _ => "repeat it".to_owned(),
         }
     }
@@ -382,9 +368,8 @@ impl fmt::Display for Change {
             | Self::DeviceRevoked { machine }
             | Self::MachineLost { machine, .. }
             | Self::MachineRetired { machine, .. }
-            | Self::MachineRenamed { from: machine, .. }
+            | Self::MachinePast { machine, .. }
             | Self::MachinePurged { machine, .. } => machine.fmt(f),
-            Self::MachinePast(past) => past.machine.fmt(f),
             Self::DeviceRejected { machine, device } => write!(f, "{device} as {machine}"),
             Self::EnrolmentKeyRevoked { id, .. } => id.fmt(f),
             Self::PersonRevoked { name, .. }
@@ -396,13 +381,13 @@ impl fmt::Display for Change {
             Self::ListStored { heading, .. } => heading.name.fmt(f),
             Self::AssignmentEnded { machine, assignment } => write!(f, "{} on {machine}", assignment.user),
             Self::PersonReleased { name, .. }
+            | Self::TiesHeld { user: name, .. }
             | Self::PersonForgotten { name }
             | Self::AccountDisabled { name, .. } => name.fmt(f),
             Self::KeyWithdrawn { key_id, .. }
             | Self::KeyUnimported { key_id, .. }
             | Self::KeyGuarded { key_id, .. }
             | Self::KeyOverruled { key_id, .. }
-            | Self::KeyMisfiled(Misfiled { key_id, .. })
             | Self::KeyMoved { key_id, .. } => key_id.fmt(f),
             Self::PolicySet { .. } => f.write_str("the policy of reveals"),
             Self::CompliancePolicySet { .. } => f.write_str("the compliance policy"),

@@ -3,32 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, MachineId};
-use strongroom_values::key_state::KeyState;
 
-use super::{Change, KEYS_PER_CHANGE_MAX, LostChange};
+use super::{Change, LostChange};
 use crate::access::names::resolve;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::keys::lookup;
-use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::state::{Rows, StateError};
-use crate::{access, machines};
-
-/// A key that was moved or withdrawn from a computer in the source of a salvage.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Misfiled {
-    /// The misfiled key.
-    pub key_id: KeyId,
-    /// The computer that the key was taken from.
-    pub from: MachineId,
-    /// The key's new computer. `None` if it has none, or if the IDs do not distinguish the two computers.
-    pub to: Option<MachineId>,
-    /// No key and no user remained on `from`, so it may just have been a wrong name.
-    pub leaves_nothing: bool,
-}
 
 /// The change that took the key `stored` out of use, if it is still disputed or withdrawn. The cluster may have the key
 /// under `key_id`.
@@ -51,55 +33,6 @@ pub(super) fn out_of_use(
         Some(Withdrawal::Undone(import)) => Change::KeyUnimported { key_id, import },
         Some(Withdrawal::Overruled(_)) | None => Change::KeyOverruled { key_id, fingerprint },
     }))
-}
-
-/// Inserts a [`Misfiled`] before each move and withdrawal in `changes`, which come from the audit trail.
-pub(super) fn with_misfiled(
-    rows: &dyn Rows,
-    changes: Vec<LostChange>,
-) -> Result<Vec<LostChange>, StateError> {
-    let mut extended = Vec::with_capacity(changes.len());
-    for lost in changes {
-        extended.extend(
-            Misfiled::of(rows, &lost.change)?
-                .map(|misfiled| LostChange { change: Change::KeyMisfiled(misfiled), ..lost.clone() }),
-        );
-        extended.push(lost);
-    }
-    Ok(extended)
-}
-
-impl Misfiled {
-    fn of(rows: &dyn Rows, change: &Change) -> Result<Option<Self>, StateError> {
-        let (key_id, from, to) = match change {
-            Change::KeyMoved { key_id, from, to, shares_name, .. } => {
-                let has_had_name =
-                    access::lookup::access(rows, to)?.is_some_and(|access| access.former_ids.contains(from));
-                (*key_id, Some(from.clone()), (!shares_name && !has_had_name).then(|| to.clone()))
-            }
-            Change::KeyWithdrawn { key_id, .. } | Change::KeyUnimported { key_id, .. } => {
-                // Another secret may have the id by now.
-                let is_undone = KeySources::read(rows, *key_id)?.is_undone();
-                let key =
-                    lookup::key(rows, *key_id)?.filter(|key| key.state == KeyState::Withdrawn || is_undone);
-                (*key_id, key.map(|key| key.machine), None)
-            }
-            _ => return Ok(None),
-        };
-        let Some(from) = from.filter(|id| !id.is_stand_in()) else { return Ok(None) };
-        Ok(Some(Self { key_id, to, leaves_nothing: has_no_keys_or_users(rows, &from)?, from }))
-    }
-}
-
-/// Whether `machine` exists, has no current user, and has at most a few keys, all of them withdrawn.
-fn has_no_keys_or_users(rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
-    if machines::lookup::machine(rows, machine)?.is_none()
-        || access::lookup::access(rows, machine)?.is_some_and(|access| access.current().next().is_some())
-    {
-        return Ok(false);
-    }
-    let keys = first_keys_of(rows, machine, KEYS_PER_CHANGE_MAX)?;
-    Ok(keys.len() < KEYS_PER_CHANGE_MAX && keys.iter().all(|key| key.state == KeyState::Withdrawn))
 }
 
 /// Finds key moves in the audit trail, which it must be given in order.

@@ -15,7 +15,7 @@ use crate::keys::KeyRecord;
 use crate::policy::patterns::is_of_people;
 use crate::state::keyed::KeyedRow;
 use crate::state::{Rows, StateError, Table};
-use crate::{access, audit, machines, policy};
+use crate::{access, machines, policy};
 
 /// The [`KeyPast`] of a secret that the cluster lacks, stored by fingerprint. It is attached to the key when the key is
 /// salvaged.
@@ -51,7 +51,7 @@ pub fn needs_of<'k>(
     rows: &dyn Rows,
     keys: impl IntoIterator<Item = &'k KeyRecord>,
 ) -> Result<Vec<LostChange>, StateError> {
-    let (policy, now) = (policy::lookup::policy(rows)?, audit::lookup::heads(rows)?.last_stamp);
+    let policy = policy::lookup::policy(rows)?;
     let (demands, mut changes) = (ApprovalPatterns::of(&policy), Vec::new());
     for key in keys {
         let mut past = KeyPast::of(rows, key.id)?;
@@ -62,7 +62,7 @@ pub fn needs_of<'k>(
         {
             demands.keep(
                 &mut past.patterns,
-                demands.on_machine(rows, &Computer::read(rows, &machine, now)?, key)?,
+                demands.on_machine(rows, &Computer::read(rows, &machine.id)?, key)?,
             );
         }
         changes.extend(change_for(key, past));

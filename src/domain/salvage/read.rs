@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::access::records::departures::left_at;
 use data_encoding::HEXLOWER;
 use strongroom_values::certificates::DELTA_MARK;
 use strongroom_values::ids::{JournalPlace, MachineId, RequestId, Timestamp, UserName, person_of};
@@ -23,7 +24,6 @@ use crate::access::names::resolve;
 use crate::access::people::Person;
 use crate::access::people::leavers::{Disabled, FormerHolder, is_staff_disabled};
 use crate::access::records::devices::TrustLevel;
-use crate::access::records::releases::{self, NameDigest};
 use crate::access::records::undos::lost_undo;
 use crate::access::{self, MachineAccess, approvals};
 
@@ -150,10 +150,10 @@ pub fn of_unapplied(
         let mut found = reader.read(rows, access)?;
         found.retain(|lost| match &lost.change {
             Change::AssignmentEnded { assignment, .. } => assignment.ended_by_officer() >= Some(since),
-            Change::KeysInUse { .. } => false,
+            Change::KeysInUse { .. } | Change::TiesHeld { .. } => false,
             _ => true,
         });
-        if found.iter().any(|lost| !matches!(lost.change, Change::MachinePast(_))) {
+        if found.iter().any(|lost| !matches!(lost.change, Change::MachinePast { .. })) {
             changes.extend(found);
         }
     }
@@ -173,38 +173,7 @@ pub fn of_unapplied(
     changes.retain(|lost| {
         !matches!(lost.change, Change::Reveal(_) | Change::ApprovalUsed { .. } | Change::NodeRemoved { .. })
     });
-    changes.extend(earlier_ends_of_leavers(
-        rows,
-        &changes,
-        ChangeReader { cursor: Cursor::Machines(None), machines: reader },
-    )?);
     Ok(changes)
-}
-
-/// Finds assignments of the leavers in `changes` that ended before their names were released, and may have been
-/// reinstated since. No index covers ended assignments, so this scans all computers.
-fn earlier_ends_of_leavers(
-    rows: &dyn Rows,
-    changes: &[LostChange],
-    mut reader: ChangeReader,
-) -> Result<Vec<LostChange>, StateError> {
-    let leavers = BTreeSet::from_iter(changes.iter().flat_map(|lost| match &lost.change {
-        Change::PersonReleased { names, keeps_machines: false, .. } => &names[..],
-        _ => &[],
-    }));
-    let digests = BTreeSet::from_iter(leavers.iter().map(|name| NameDigest::of(name)));
-    let is_about_leaver = |lost: &LostChange| match &lost.change {
-        Change::AssignmentEnded { assignment, .. } => {
-            assignment.reversible_end().is_some() && leavers.contains(&assignment.user)
-        }
-        Change::MachinePast(past) => past.users.iter().any(|user| digests.contains(&user.name)),
-        _ => false,
-    };
-    let mut ends = Vec::new();
-    while !leavers.is_empty() && matches!(reader.cursor, Cursor::Machines(_)) {
-        ends.extend(reader.next(rows)?.into_iter().flatten().filter(is_about_leaver));
-    }
-    Ok(ends)
 }
 
 fn of_sign_outs(rows: &dyn Rows, page: Vec<SessionGeneration>) -> Result<Vec<LostChange>, StateError> {
@@ -254,9 +223,6 @@ fn of_records(
     for record in records {
         reader.note(&record);
         changes.extend(reader.moves(rows, &record)?);
-        if let AuditEvent::MachinePurged { machine, keys, .. } = &record.event {
-            changes.extend(reader.renames_of_purged(machine, keys));
-        }
         let change = match &record.event {
             AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. } => {
                 journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
@@ -290,7 +256,7 @@ fn of_records(
         let first_seen = change.machine().map(|id| first_seen(rows, id)).transpose()?.flatten();
         changes.push(LostChange { origin, at, by: Some(record.by), change, first_seen });
     }
-    moves::with_misfiled(rows, changes)
+    Ok(changes)
 }
 
 /// The change that marks the holder of `name` as disabled, if they are still marked in the source.
@@ -320,12 +286,11 @@ fn of_release(
         _ => (record.at, Some(record.by.clone())),
     };
     for name in names {
-        is_leaver |= releases::released_at(rows, name)? == Some(at);
+        is_leaver |= left_at(rows, [name])? == Some(at);
     }
     // A release can take several commands, and the first ones do not change the person yet.
     let binding = Person::named(rows, name)?.and_then(|person| person.binding);
-    let is_done =
-        binding.is_none_or(|binding| binding.at >= at) || releases::released_at(rows, name)? >= Some(at);
+    let is_done = binding.is_none_or(|binding| binding.at >= at) || left_at(rows, [name])? >= Some(at);
     let change =
         Change::PersonReleased { name: name.clone(), names: names.to_vec(), keeps_machines: !is_leaver };
     Ok(is_done.then(|| LostChange { origin: Some(record.head()), at, by, change, first_seen: None }))

@@ -21,7 +21,7 @@ impl KeyedRow for Decision {
 }
 
 impl Decision {
-    /// The start of the digest for a `kind` of subject. Salvage has the kinds 1 to 11 and 19 to 23, releases have 12 to 18 and 25, sources 24,
+    /// The start of the digest for a `kind` of subject. Salvage has the kinds 1 to 11 and 19 to 23, departures 12 and 18, sources 24,
     /// and holds 26.
     pub(crate) fn key_of_kind(kind: u64) -> Canonical {
         Canonical::new("strongroom decision v1").number(kind)

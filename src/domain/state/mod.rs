@@ -252,6 +252,10 @@ pub enum Table {
     Namesakes = 132,
     /// As [`Table::Person`]: people whose accounts are disabled.
     Disabled = 133,
+    /// Digest of an account: the computers to which it has signed in lately.
+    Visits = 134,
+    /// One row: the restore that has suspended the ties.
+    Suspension = 135,
     /// Digest of a subject: when the cluster last decided about it.
     Decision = 140,
     /// One row: how much old nodes have handed over.

@@ -68,6 +68,7 @@ adapter! {
         change_machine(ChangeMachineRequest) -> MachineFacts, Correct;
         list_lapsed(ListLapsedRequest) -> ListLapsedResponse, ReadAssignments;
         list_unassigned(ListUnassignedRequest) -> ListUnassignedResponse, ReadAssignments;
+        resume_ties(ResumeTiesRequest) -> ResumeTiesResponse, ChangeAssignments;
         show_person(ShowPersonRequest) -> PersonFacts, ReadAssignments;
         release_person(ReleasePersonRequest) -> PersonFacts, ChangeAssignments;
         import_people(ImportPeopleRequest) -> ImportPeopleResponse, EscrowMany;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings, WebhookFormat};
+use strongroom_domain::access::Computer;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::people::UserNames;
 use strongroom_domain::audit::facts::{AuditOutcome, Facts};
@@ -29,7 +30,7 @@ pub(super) fn messages(
         && facts.outcome == AuditOutcome::Allowed
         && matches!(record.event, AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. });
     let needs_machine = is_for_users || (is_wanted && !settings.groups.is_empty());
-    let machine = if needs_machine { machine_of(rows, &facts, record.at)? } else { None };
+    let machine = if needs_machine { machine_of(rows, &facts)? } else { None };
     if !is_in_groups(rows, policy, &settings.groups, machine.as_ref())? {
         return Ok(Vec::new());
     }
@@ -68,18 +69,14 @@ fn mailboxes(settings: &ReceiverSettings) -> Vec<Option<String>> {
     }
 }
 
-fn machine_of(
-    rows: &dyn Rows,
-    facts: &Facts<'_>,
-    at: Timestamp,
-) -> Result<Option<MachineAccess>, StateError> {
+fn machine_of(rows: &dyn Rows, facts: &Facts<'_>) -> Result<Option<MachineAccess>, StateError> {
     if let Some(machine) = facts.machine.map(|id| lookup::machine(rows, id)).transpose()?.flatten() {
-        return MachineAccess::read(rows, &machine, at).map(Some);
+        return Ok(Some(Computer::read(rows, &machine.id)?.row));
     }
     // The machine was renamed since, or the record names only the key.
     let key = facts.key_id.map(|id| lookup::key(rows, id)).transpose()?.flatten();
     match key.map(|key| lookup::machine(rows, &key.machine)).transpose()?.flatten() {
-        Some(machine) => MachineAccess::read(rows, &machine, at).map(Some),
+        Some(machine) => Ok(Some(Computer::read(rows, &machine.id)?.row)),
         None => Ok(facts.machine.cloned().map(MachineAccess::none)),
     }
 }
@@ -105,7 +102,7 @@ fn user_addresses(
     at: Timestamp,
 ) -> Result<BTreeSet<String>, StateError> {
     let mut addresses = BTreeSet::new();
-    for assignment in &machine.assignments {
+    for assignment in machine.assignments.iter() {
         // A stranger's device can claim any machine and name any user.
         if assignment.end.is_some_and(|(end, _)| end < at)
             || !machine.is_authoritative(assignment.source.device())
@@ -115,7 +112,8 @@ fn user_addresses(
         let names = UserNames::of(rows, &policy.domains, &assignment.user)?;
         // A former name of the person may be somebody else's by now.
         let linked = names.current().filter(|_| names.have(assignment));
-        let mut candidates = linked.chain(Some(&assignment.user).filter(|_| !names.have(assignment)));
+        let mut candidates =
+            linked.chain(assignment.names().filter(|name| !names.have(assignment) || !names.contains(name)));
         addresses.extend(candidates.find_map(|user| settings.address_of(user.domain(), user.name())));
     }
     Ok(addresses)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::access::disclosure::assigned_since;
+use strongroom_domain::access::disclosure::tied_since;
 use strongroom_domain::audit::journal::approvals::open_approvals;
 use strongroom_domain::audit::key_requests::{self, KeyRequest, RequestState};
 use strongroom_domain::policy::Operation;
@@ -97,8 +97,7 @@ impl Service {
                 // A denied request knows the machine of another desk's key.
                 request.machine.take_if(|_| members.is_limited() && key.is_none());
                 let named = key.as_ref().zip(request.user.as_ref());
-                let assigned =
-                    named.map(|(key, user)| assigned_since(view, &policy, key, user, at)).transpose()?;
+                let assigned = named.map(|(key, user)| tied_since(view, key, user, at)).transpose()?;
                 let causes = request.approval.as_ref().filter(|_| key.is_some()).and_then(|steps| {
                     let approval = open.iter().find(|approval| approval.id == steps.id)?;
                     Some(ApprovalCause::of(view, &policy, approval, steps.degraded))

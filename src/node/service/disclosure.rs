@@ -1,13 +1,13 @@
 //! The answer to a reveal: the secret, the users of its machine, the key package if wanted, and a signed
 //! receipt.
 
+use strongroom_domain::access::Computer;
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
 use strongroom_domain::access::records::assignments::{Assignment, EndCause};
-use strongroom_domain::access::{Cause, ComputerFacts};
+use strongroom_domain::access::records::reason::Reason;
 use strongroom_domain::command::Reveal;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
@@ -194,9 +194,8 @@ impl Remarks {
         named: Option<&UserName>,
     ) -> Result<Self, StateError> {
         let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-        let shown = MachineKeyState { history: lookup::history(rows, key.id)?, key: key.clone() };
-        let rights = ComputerFacts::read(rows, &machine, now())?;
-        let holders = rights.holders(rows, &shown)?.into_iter();
+        let rights = Computer::read(rows, &machine.id)?;
+        let holders = rights.holders(rows, key, now())?.into_iter();
         let names = Vec::from_iter(holders.flat_map(|one| [&one.user, rights.shown_name(&one.user)]));
         // The help desk checks its caller against these.
         let mut users = machine.users;
@@ -210,20 +209,19 @@ impl Remarks {
             _ if !is_unchecked(by) => {}
             None => warning.removed_at_ms = last_removal(&rights).map(|at| at.0),
             Some(named) => {
-                let cause = lookup::policy(rows)
-                    .and_then(|policy| rules::cause_for(rows, &policy, key, named, now()))
+                let cause = rules::reason_for(rows, key, named, now())
                     .inspect_err(|error| tracing::error!(%error, "the right of a user cannot be read"))
                     .ok();
-                if !cause.map_or_else(|| users.contains(named), Cause::gives_key) {
+                if !cause.map_or_else(|| users.contains(named), Reason::gives_key) {
                     if let Some(cause) = cause {
-                        (warning.reason, warning.cause) = (cause.reason().code().into(), cause.code().into());
+                        (warning.reason, warning.cause) = (cause.code().into(), cause.cause().into());
                         warning.explanation = key_cause::explanation(cause);
                     }
                     stranger = Some(named.clone());
                 }
             }
         }
-        Ok(Self { users, stranger, warning, replaced_by: shown.history.replaced_by })
+        Ok(Self { users, stranger, warning, replaced_by: lookup::history(rows, key.id)?.replaced_by })
     }
 }
 
@@ -233,7 +231,7 @@ fn is_unchecked(by: &Identity) -> bool {
 }
 
 /// When an officer last removed somebody who is no user again, if that was recently.
-fn last_removal(rights: &ComputerFacts) -> Option<Timestamp> {
+fn last_removal(rights: &Computer) -> Option<Timestamp> {
     let removed_at = |own: &Assignment| {
         let (at, cause) = own.end?;
         let is_recent = now().0.saturating_sub(at.0) < REMOVAL_WARNS_FOR_MS;

@@ -3,7 +3,6 @@
 
 use strongroom_domain::access::names::domain_by;
 use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::command::{Action, Escrow, Escrowed, Reply};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -14,7 +13,7 @@ use strongroom_protocol::proto::{
 use strongroom_protocol::signed::Signed;
 use strongroom_protocol::signed::receipt::EscrowStatement;
 use strongroom_values::deposit::{Deposit, ImportedDeposit};
-use strongroom_values::ids::{KeyId, MachineId, RequestId, Role};
+use strongroom_values::ids::{KeyId, MachineId, RequestId};
 use tokio::time::{Instant, timeout_at};
 
 use super::authz::Caller;
@@ -87,9 +86,6 @@ impl Service {
         self.authorize(caller, Operation::Escrow)?;
         let accepts_proof = request.accepts_proof;
         let (request, ImportedDeposit { deposit, .. }) = wire::deposit(request)?;
-        if caller.identity.role == Role::Importer && self.is_guessed_name(&deposit.machine, "")? {
-            self.label(caller, vec![MachineLabel::read(deposit.machine.clone(), "", "", "")]).await?;
-        }
         let Committed { reply, denial, .. } = self.seal_and_commit(request, deposit, caller).await?;
         match reply {
             Reply::Escrowed(escrowed) => {

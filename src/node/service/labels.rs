@@ -7,18 +7,16 @@ use strongroom_domain::access::names::{domain_by, resolve};
 use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::access::records::undos::unit_awaits_undo;
-use strongroom_domain::access::records::usage::Usage;
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::Action;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::cache::Cached;
-use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_store::view::View;
-use strongroom_values::ids::{MachineId, RequestId, Role};
+use strongroom_values::ids::{MachineId, Role};
 
-use super::authz::{Caller, current_import};
-use super::{Service, ServiceError, now};
+use super::authz::Caller;
+use super::{Service, ServiceError};
 use crate::raft::NodeError;
 
 impl Service {
@@ -49,29 +47,19 @@ impl Service {
         Ok((machines, left_out))
     }
 
-    /// Whether `name` means its machine by a serial number that an undo can take back. Keys and reports are committed under the
-    /// machine's id, so a label must tell the cluster of that.
-    pub(super) fn is_guessed_name(&self, name: &MachineId, domain: &str) -> Result<bool, NodeError> {
-        let view = self.node.view()?;
-        let id = resolve(&view, name, domain)?.id();
-        Ok(id != *name
-            && Usage::read(&view, &id.row_key())?
-                .is_some_and(|own| own.renames.guess_of_label(name).is_some()))
-    }
-
     /// The machine of each label by this replica, and the labels that are news to it.
     pub(super) async fn place(
         &self,
         caller: &Caller,
         labels: Vec<MachineLabel>,
     ) -> Result<(Vec<MachineId>, Vec<MachineLabel>), NodeError> {
-        let (caller, import) = (caller.clone(), current_import());
+        let caller = caller.clone();
         let read = self.read_state(move |view| {
             let view = &Cached::new(view);
             let (mut machines, mut news) = (Vec::new(), Vec::new());
             for label in labels {
                 let (label, machine) = locate(view, &caller, label)?;
-                news.extend(is_news(view, (&caller, import), &label, &machine)?.then_some(label));
+                news.extend(is_news(view, &caller, &label, &machine)?.then_some(label));
                 machines.push(machine);
             }
             // The keys of one machine follow each other in an export.
@@ -101,13 +89,12 @@ fn locate(
 /// Whether `label` would change the machine `id`.
 fn is_news(
     rows: &dyn Rows,
-    (caller, import): (&Caller, RequestId),
+    caller: &Caller,
     label: &MachineLabel,
     id: &MachineId,
 ) -> Result<bool, StateError> {
     let Some(machine) = lookup::machine(rows, id)? else { return Ok(true) };
-    let computer = Computer::read(rows, &machine, now())?;
+    let computer = Computer::read(rows, &machine.id)?;
     Ok(computer.is_new_label(caller.source.device(), label)
-        || (caller.identity.role == Role::Importer && computer.is_new_to_guess(import, label))
         || (!label.unit.is_empty() && unit_awaits_undo(rows, id)?))
 }

@@ -22,7 +22,7 @@ use strongroom_values::words::MachineType;
 
 use super::authz::Caller;
 use super::error::{self, unexpected};
-use super::{Service, ServiceError, now, wire};
+use super::{Service, ServiceError, wire};
 use crate::raft::{Committed, NodeError};
 
 impl Service {
@@ -39,7 +39,7 @@ impl Service {
         let stated_users = StatedUsers::read(&self.node.view()?)?;
         for message in messages {
             let (serial, unit, noted) =
-                (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes));
+                (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes.clone()));
             refusals.push(match self.read_machine(message) {
                 Ok(mut machine) => {
                     let label =
@@ -120,13 +120,13 @@ impl Service {
 
 fn is_known(rows: &dyn Rows, message: proto::ImportedMachine) -> Result<bool, StateError> {
     let (serial, unit, notes) =
-        (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes));
+        (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes.clone()));
     let Ok(ImportedMachine { machine: name, description, users }) = machine(message) else {
         return Ok(false);
     };
     let NamedMachine::Known(id) = resolve(rows, &name, &description.domain)? else { return Ok(false) };
     let Some(known) = lookup::machine(rows, &id)? else { return Ok(false) };
-    let access = Computer::read(rows, &known, now())?;
+    let access = Computer::read(rows, &known.id)?;
     let stored = lookup::inventory(rows, &id)?.map(|row| row.description).unwrap_or_default();
     let label = MachineLabel::read(name, &description.domain, "", &serial).in_unit(&unit);
     let comes_back = access.life.retirement().is_some_and(|retirement| {

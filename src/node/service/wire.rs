@@ -59,14 +59,21 @@ pub fn deposit(message: proto::EscrowRequest) -> Result<(RequestId, ImportedDepo
 
 /// What an import says beside a key or a machine.
 pub(super) fn row_notes(notes: Option<proto::ImportNotes>) -> RowNotes {
-    let proto::ImportNotes { overrules, disclosed, invalid, retired, may_rename, at_end } =
+    let proto::ImportNotes { overrules, disclosed, invalid, retired, may_rename, at_end, object } =
         notes.unwrap_or_default();
     let rename = match (may_rename, at_end) {
         (false, _) => Renaming::Never,
         (true, false) => Renaming::Later,
         (true, true) => Renaming::Now,
     };
-    RowNotes { overrules, is_disclosed: disclosed, is_invalid: invalid, is_retired: retired, rename }
+    RowNotes {
+        overrules,
+        is_disclosed: disclosed,
+        is_invalid: invalid,
+        is_retired: retired,
+        rename,
+        object: object.parse().ok(),
+    }
 }
 
 /// The reveal that a recover request asks for, and the id that all retries of the request share.

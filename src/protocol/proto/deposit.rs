@@ -25,8 +25,14 @@ impl EscrowRequest {
 
 impl From<RowNotes> for ImportNotes {
     fn from(notes: RowNotes) -> Self {
-        let RowNotes { overrules, is_disclosed: disclosed, is_invalid: invalid, is_retired: retired, rename } =
-            notes;
+        let RowNotes {
+            overrules,
+            is_disclosed: disclosed,
+            is_invalid: invalid,
+            is_retired: retired,
+            rename,
+            object,
+        } = notes;
         Self {
             overrules,
             disclosed,
@@ -34,6 +40,7 @@ impl From<RowNotes> for ImportNotes {
             retired,
             may_rename: rename != Renaming::Never,
             at_end: rename == Renaming::Now,
+            object: object.map(|object| object.to_string()).unwrap_or_default(),
         }
     }
 }

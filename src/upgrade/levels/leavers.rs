@@ -1,109 +1,62 @@
-//! Migrates the name [releases] and former users of feature level 12.
-//!
-//! Level 12 recorded a release only in the audit trail, so the first phase reads the trail backwards and stores each
-//! release. The second phase visits every computer and ends the assignments that should not have come back: those of
-//! leavers, and those of previous owners that an erasure or a reactivation has restored.
+//! Stores the departures that old releases recorded only in the audit trail, so that no leaver gets a tie or becomes a
+//! proposal.
 
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::records::assignments::Assignment;
-use strongroom_domain::access::records::releases::{self, FoundBy};
-use strongroom_domain::apply::unchecked::edit_computer;
-use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::reports::lookup;
-use strongroom_domain::state::keyed::KeyedRow as _;
-use strongroom_domain::state::rows::{ONLY_ROW, number_key};
-use strongroom_domain::state::{RowsExt as _, State, StateError};
-use strongroom_values::ids::{LogPosition, MachineId, Timestamp};
+use serde::{Deserialize, Serialize};
+use strongroom_domain::access::people::UserNames;
+use strongroom_domain::access::records::departures::{note_freed, note_left};
+use strongroom_domain::audit::lookup::AUDIT_PAGE_MAX;
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::machines::UserMachine;
+use strongroom_domain::state::keyed::KeyedRow;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::{RowsExt as _, State, StateError, Table};
+use strongroom_values::ids::{Timestamp, UserName};
 
-use super::computers::infer_erased_row;
-use super::released_names::{LaterUndos, ReleaseProgress};
+/// 0.3.0 or 0.4.0 had begun to store these releases, and has not finished.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct UnfinishedReleases {}
 
-const PAGE_MACHINES: usize = 128;
+impl KeyedRow for UnfinishedReleases {
+    const TABLE: Table = Table::Upgrade;
+}
 
-/// Runs the whole migration if the data `is_of_level_12`. Otherwise it finishes one that an old release has begun.
-pub(super) fn migrate(
+/// Stores the releases up to the time `until`, if the data `is_of_level_12` or an old release has left that unfinished.
+///
+/// Returns the names that may be a leaver's. A record says only how many computers a release took away, and zero may mean
+/// `--keep-machines`, or that a reactivation or an undo has brought the leaver back since. Accounts that were enabled again
+/// are returned too, because their computers may have changed hands meanwhile.
+pub(super) fn store_releases(
     state: &mut dyn State,
     is_of_level_12: bool,
-    (at, position): (Timestamp, LogPosition),
-) -> Result<(), StateError> {
-    let last = lookup::heads(state)?.audit.sequence;
-    let progress = match ReleaseProgress::read(state, ONLY_ROW)? {
-        Some(progress) => {
-            ReleaseProgress::delete(state, ONLY_ROW);
-            progress
-        }
-        None if is_of_level_12 => {
-            ReleaseProgress::Trail { next: last, newest: last, undos: LaterUndos::default() }
-        }
-        None => return Ok(()),
-    };
-    let mut after = match progress {
-        ReleaseProgress::Machines(after) => after,
-        ReleaseProgress::Trail { next, newest, mut undos } => {
-            // Computers are read in their current state, so imports that were undone since the migration began count too.
-            for sequence in newest + 1..=last {
-                state.row(&number_key(sequence))?.inspect(|record| undos.add(record));
-            }
-            store_releases(state, next, undos, at)?;
-            None
-        }
-    };
-    while let key = after.as_ref().map(MachineId::row_key)
-        && let page = state.rows::<MachineAccess>(&[], key.as_deref(), PAGE_MACHINES)?
+    until: Timestamp,
+) -> Result<Vec<UserName>, StateError> {
+    let (mut after, mut unsure) = (0, Vec::new());
+    let is_unfinished = UnfinishedReleases::read(state, ONLY_ROW)?.is_some();
+    if is_unfinished {
+        UnfinishedReleases::delete(state, ONLY_ROW);
+    }
+    while let page = AuditRecord::after(state, after, AUDIT_PAGE_MAX)?
         && let Some(last) = page.last()
     {
-        after = Some(last.machine.clone());
-        page.iter().try_for_each(|access| migrate_machine(state, access, (at, position)))?;
-    }
-    Ok(())
-}
-
-/// Reads the audit trail backwards from the sequence number `next`, and stores the releases found.
-fn store_releases(
-    state: &mut dyn State,
-    next: u64,
-    mut undos: LaterUndos,
-    at: Timestamp,
-) -> Result<(), StateError> {
-    for sequence in (1..=next).rev() {
-        // Older records have expired.
-        let Some(record) = state.row::<AuditRecord>(&number_key(sequence))? else { break };
-        let names = undos.go_back(state, &record)?;
-        releases::note_late(state, names, record.at, (FoundBy::Upgrade, at))?;
-    }
-    Ok(())
-}
-
-/// Ends the assignments of one computer that should not have come back. Writes the computer's record only if it
-/// changes, because most computers have had no leaver.
-fn migrate_machine(
-    state: &mut dyn State,
-    access: &MachineAccess,
-    (at, position): (Timestamp, LogPosition),
-) -> Result<(), StateError> {
-    releases::note_former_users(state, &access.assignments, &[])?;
-    let mut may_be_affected = access.has_forgotten_person() || access.current().any(Assignment::is_replaced);
-    may_be_affected |= access.life.retirements.last().is_some_and(|last| last.until.is_some());
-    for assignment in access.current() {
-        may_be_affected |= releases::released_at(state, &assignment.user)?.is_some();
-    }
-    if !may_be_affected {
-        return Ok(());
-    }
-    let Some(machine) = lookup::machine(state, &access.machine)? else { return Ok(()) };
-    edit_computer(state, (at, position), &machine, |rows, computer| {
-        let (users, since) = (computer.users().len(), releases::recorded_since(rows)?);
-        let has_erased_row = infer_erased_row(computer, rows, at)?;
-        let had_former_user = computer.catch_up_on_retirement(at);
-        let had_leaver =
-            computer.end_overlooked_leavers(rows, |_, _, released_at| released_at <= since, at)?;
-        // Some assignments are ended only as a precaution, and the audit trail must not change.
-        if computer.users().len() < users {
-            tracing::warn!(
-                machine = %machine.id,
-                "the upgrade has unassigned a leaver or a previous owner; `strongroom machine show` lists the ended assignments"
-            );
+        after = last.sequence;
+        for AuditRecord { at, event, .. } in page {
+            if let AuditEvent::AccountSwitched { name, is_enabled: true } = &event {
+                unsure.extend(UserNames::in_force(state, name)?.current().cloned());
+            }
+            let AuditEvent::PersonReleased { names, machines, .. } = event else { continue };
+            if at > until || !(is_of_level_12 || is_unfinished) {
+                continue;
+            }
+            let mut is_user = false;
+            for name in &names {
+                is_user |= !state.rows::<UserMachine>(&UserMachine::prefix(name), None, 1)?.is_empty();
+            }
+            if machines == 0 && is_user {
+                unsure.extend(names);
+            } else if note_left(state, &names, at)? {
+                note_freed(state, &names, at);
+            }
         }
-        Ok(has_erased_row || had_former_user || had_leaver)
-    })
+    }
+    Ok(unsure)
 }

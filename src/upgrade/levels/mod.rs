@@ -5,15 +5,13 @@
 //! | `secrets` | builds the index of secrets, which levels up to 11 lack |
 //! | `replies` | limits the repetition of reveals that levels up to 11 have remembered |
 //! | `requests` | queues the requests that awaited a second officer up to level 12 |
-//! | `computers` | derives the assignments and sign-ins that levels up to 12 lack |
-//! | `leavers` | stores the releases of names of level 12, and ends the assignments that should not have come back |
-//! | `released_names` | tells which of those releases were a leaver's |
+//! | `computers` | turns assignments into ties and proposals |
+//! | `leavers` | stores the releases of names of level 12 |
 //!
 //! Computers that were stored under two names are left to the leader, which joins such computers in any case.
 
 mod computers;
 mod leavers;
-mod released_names;
 mod replies;
 mod requests;
 mod secrets;
@@ -27,14 +25,16 @@ use strongroom_domain::state::{Rows, RowsExt as _, State, StateError, StateExt a
 use strongroom_store::StoreError;
 use strongroom_values::ids::{LogPosition, Timestamp};
 
-pub(crate) use self::released_names::ReleaseProgress;
+pub(crate) use self::computers::Converted;
+use self::computers::Upgrade;
+pub(crate) use self::leavers::UnfinishedReleases;
 pub(crate) use self::secrets::IndexProgress;
 
 /// The level that finds computers by names with spaces.
 const NAMES_WITH_SPACES: FeatureLevel = FeatureLevel(8);
 const OF_0_2: FeatureLevel = FeatureLevel(12);
 const OF_0_3: FeatureLevel = FeatureLevel(13);
-/// The level of 0.4.0, whose log entries come to the same result by today's rules.
+/// The level of 0.4.0, whose log entries come to the same result by today's rules, except for who gets a key.
 pub const LEVEL_OF_0_4: FeatureLevel = FeatureLevel(14);
 
 /// The level of `rows` as the release that wrote them saw it. `None` if the cluster was never initialised.
@@ -57,9 +57,13 @@ pub fn stored_level(rows: &dyn Rows) -> Result<Option<FeatureLevel>, StoreError>
 ///
 /// # Errors
 /// [`StoreError::State`] if a row cannot be read. The caller must drop what this call wrote.
-pub fn raise_level(state: &mut dyn State, at: Timestamp, position: LogPosition) -> Result<(), StoreError> {
+pub fn raise_level(
+    state: &mut dyn State,
+    at: Timestamp,
+    position: LogPosition,
+) -> Result<Converted, StoreError> {
     let Some(before) = stored_level(state)?.filter(|level| *level < FeatureLevel::FIRST) else {
-        return Ok(());
+        return Ok(Converted::default());
     };
     // The rules take what is older than the upgrade for the work of an old release.
     let at = at.max(Timestamp(lookup::heads(state)?.last_stamp.0.saturating_add(1)));
@@ -70,8 +74,9 @@ pub fn raise_level(state: &mut dyn State, at: Timestamp, position: LogPosition) 
         requests::queue(state, at)?;
     }
     set_level(state, before, at)?;
-    computers::convert(state)?;
-    Ok(leavers::migrate(state, before == OF_0_2, (at, position))?)
+    let FeatureLevelRecord { raised_at, .. } = state.required(ONLY_ROW)?;
+    let unsure_names = leavers::store_releases(state, before == OF_0_2, raised_at)?;
+    Ok(Upgrade { at, position, raised_at, unsure_names }.convert_computers(state)?)
 }
 
 /// Says whether the leader must check the names of all computers again.

@@ -7,7 +7,9 @@
 //! A plain record is MessagePack. Any type that has the same names can be read from it, whatever their order, and it may
 //! leave out the fields that it does not need.
 
+pub(crate) mod access;
 pub(crate) mod audit;
+pub(crate) mod edit;
 #[cfg(test)]
 pub(crate) mod testing;
 

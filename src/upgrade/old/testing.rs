@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 
 use super::{ADDED_VARIANT, SCHEMA, Shape, VERSION, WITH_FIELDS};
 
-/// `value` as the old type `name`. It must have the same fields, in the same order.
+/// `value` as the old type `name`. It must have the same fields, in the same order. Later ones must be `None`.
 pub(crate) fn encode(name: &str, value: &impl Serialize) -> Vec<u8> {
     let plain = rmp_serde::to_vec_named(value).unwrap();
     let mut encoder = Encoder { plain: &plain, old: vec![VERSION] };
@@ -116,10 +116,14 @@ impl<'a> Encoder<'a> {
                 (0..length).flat_map(|_| [key, value]).for_each(|part| self.value(part));
             }
             Shape::Record(fields) => {
-                assert_eq!(decode::read_map_len(&mut self.plain).unwrap() as usize, fields.len());
+                let length = decode::read_map_len(&mut self.plain).unwrap() as usize;
                 for (name, value) in fields {
                     assert_eq!(self.text(), name);
                     self.value(value);
+                }
+                for _ in fields.len()..length {
+                    let name = self.text();
+                    assert!(self.is_nil(), "no release had the field {name}");
                 }
             }
             Shape::Choice(variants) => {

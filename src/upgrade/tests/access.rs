@@ -5,13 +5,15 @@ use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::credentials::source::Subject;
 use strongroom_domain::access::disclosure::RepeatLimit;
 use strongroom_domain::access::people::{Binding, NameSource, Person, PersonName};
-use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
+use strongroom_domain::access::records::assignments::{
+    AssignedBy, Assignment, Assignments, EndCause, Imports,
+};
 use strongroom_domain::access::records::devices::{KnownDevice, TrustLevel};
-use strongroom_domain::access::records::drives::{ClosedKey, SystemVolume};
-use strongroom_domain::access::records::imports::ImportStatement;
+use strongroom_domain::access::records::drives::SystemVolume;
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::access::records::life::{Loss, MachineLife, RetiredBy, Retirement};
 use strongroom_domain::command::ImportOutcome;
+use strongroom_rows::TablesMut as _;
 use strongroom_values::ids::{DeviceId, PersonId, UserName};
 use strongroom_values::words::TpmState;
 
@@ -59,16 +61,13 @@ fn commands_and_their_replies_keep_decoding() {
 
 #[test]
 fn rows_keep_decoding() {
-    let import = AssignedBy::Import { run: RequestId(Uuid::from_u128(0x11)), is_dated: true };
+    let run = RequestId(Uuid::from_u128(0x11));
+    let import = AssignedBy::Import { imports: Imports(vec![run]), object: None };
     let sources = [AssignedBy::Device(Some(DEVICE)), import, AssignedBy::Officer(asked_by())];
     let assignment = |(cause, source): (EndCause, &AssignedBy)| Assignment {
-        user: user(),
-        source: source.clone(),
-        first: Timestamp(1),
-        last: Timestamp(2),
-        rights_from: Timestamp(3),
+        last: Timestamp(if source.is_import() { 3 } else { 2 }),
         end: Some((Timestamp(4), cause)),
-        is_still_named: true,
+        ..Assignment::new(user(), source.clone(), Timestamp(3))
     };
     let (proved, first_seen) = (vec![key_id()], Timestamp(5));
     let device =
@@ -76,31 +75,21 @@ fn rows_keep_decoding() {
     let access = MachineAccess {
         absorbing: None,
         machine: machine(),
-        assignments: EndCause::ALL.into_iter().zip(sources.iter().cycle()).map(assignment).collect(),
+        assignments: Assignments(
+            EndCause::ALL.into_iter().take(8).zip(sources.iter().cycle()).map(assignment).collect(),
+        ),
         devices: vec![device],
         withheld: vec![key_id()],
         reporter: Some((Some(DEVICE), Timestamp(6))),
-        system_volume: Some(SystemVolume {
-            volume: escrow().volume,
-            keys: vec![key_id()],
-            is_checked: true,
-            doubted_since: Some(Timestamp(9)),
-        }),
-        new_volume_at: Timestamp(7),
-        closed_keys: vec![ClosedKey { key_id: key_id(), at: Timestamp(8), by_import: true }],
+        system_volume: Some(SystemVolume { volume: escrow().volume, keys: vec![key_id()], is_checked: true }),
+        object_keys: Vec::new(),
+        closed_keys: vec![key_id()],
         names: vec!["Desk".to_owned()],
         claimed_names: vec!["Other".to_owned()],
         serial: MachineId::of_serial("S1"),
         earlier_namesakes: 2,
         former_ids: vec![machine()],
-        imports: vec![ImportStatement {
-            import: RequestId(Uuid::from_u128(0x11)),
-            at: Timestamp(10),
-            users: vec![user()],
-            made_at: Some(Timestamp(11)),
-            has_new_key: true,
-            overrules: false,
-        }],
+        imports: Imports(vec![run]),
         confirmed: vec![key_id()],
         shared: vec![key_id()],
         used_again: vec![(key_id(), Timestamp(12))],
@@ -126,7 +115,9 @@ fn rows_keep_decoding() {
         unit: "corp/Berlin".to_owned(),
         former_units: vec!["corp/Board".to_owned()],
     };
-    check("row access", &access);
+    let mut old = super::levels::RawRows::default();
+    old.set(38, &access.key(), &|bytes| bytes.extend(stored("row access").unwrap()));
+    assert_eq!(old.loaded().all::<MachineAccess>(), [access]);
     check("access standings", &TrustLevel::ALL);
     let subject = Subject::new("https://login.corp.example", "1").unwrap();
     let person = Person {

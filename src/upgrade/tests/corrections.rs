@@ -55,6 +55,7 @@ fn commands_keep_decoding() {
         is_invalid: true,
         is_retired: Some(false),
         rename,
+        object: None,
     };
     let imported =
         ImportedKey { request: IMPORT, escrow: escrow(), domain: "CORP".to_owned(), made_at: None };

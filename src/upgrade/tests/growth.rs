@@ -5,7 +5,8 @@ use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::access::credentials::source::{Credential, Subject};
 use strongroom_domain::access::matching::sources::SourceLink;
 use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::records::usage::{Account, Installation, LockedKey, OfficerAssignment, Usage};
+use strongroom_domain::access::records::key_past::KeyPast;
+use strongroom_domain::access::records::usage::{Installation, LockedKey, Usage};
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::command::{Action, NodePlace};
 use strongroom_domain::compliance::agent::{AgentReport, HardwareTest, SecureBootBinding};
@@ -21,7 +22,10 @@ use strongroom_rows::TablesMut as _;
 
 use super::levels::RawRows;
 use super::*;
+use crate::commands::{OldFact, Replaced, Sealings};
 use crate::load::load_row;
+use crate::old::access::{KeyEvidence, convert_change, convert_denial};
+use crate::old::edit::{read, set, tree_of};
 
 /// The variants and tables that came after 0.2.0.
 #[rustfmt::skip]
@@ -63,19 +67,95 @@ fn a_move_of_a_node_keeps_decoding() {
 
 #[test]
 fn the_facts_about_devices_keep_decoding() {
-    use strongroom_domain::access::records::listings::{DeviceFact, Listing, Stated, Tie};
+    use strongroom_domain::access::records::listings::{DeviceFact, Link, Listing, Stated};
 
+    #[derive(Deserialize)]
+    enum Action {
+        JoinSources { facts: Vec<OldFact> },
+    }
+    let (Action::JoinSources { facts }, loaded): (Action, Written) =
+        old::testing::decode_vector(&stored("facts about devices").unwrap());
     let (device, at) = (Uuid::from_u128(7), Some(Timestamp(9)));
-    let listed =
-        |tie| DeviceFact::Listed(machine(), Listing { device, users: vec![Uuid::max()], seen_at: at, tie });
-    let mut facts = Vec::from([Tie::Namesake, Tie::Own, Tie::Serial].map(listed));
-    facts.push(DeviceFact::Key(key_id(), device));
-    let action: Action = Action::JoinSources { links: Vec::new(), facts };
-    let devices = vec![Stated { fact: device, imports: vec![RequestId(Uuid::max())], waits_since: at }];
+    let listed = |tie| DeviceFact(machine(), Listing { device, users: vec![Uuid::max()], seen_at: at, tie });
+    let expected = super::Action::JoinSources {
+        links: Vec::new(),
+        facts: [Link::Namesake, Link::Own, Link::Serial].map(listed).into(),
+    };
+    let old = Replaced::JoinSources { links: Vec::new(), facts, sealings: Sealings(Vec::new()) };
+    let command = OldCommand::decode(&old_bytes(&typed(expected.clone()), old)).unwrap().unwrap().command;
+    assert_eq!(command.action, expected);
+
+    let devices = vec![Stated { fact: device, imports: vec![RequestId(Uuid::max())] }];
     let mut written = Written(Vec::new());
-    strongroom_domain::access::records::key_past::KeyPast { devices, ..Default::default() }
-        .put_into(&mut written, &[1]);
-    check("facts about devices", &(action, written));
+    KeyEvidence { devices, ..KeyEvidence::default() }.put_into(&mut written, &KeyEvidence::row_key(&[1]));
+    KeyPast::default().put_into(&mut written, &[1]);
+    assert_eq!(loaded, written);
+}
+
+/// The changes are written as 0.4.0 had them.
+#[test]
+fn salvaged_changes_of_kinds_that_have_changed_or_are_gone_keep_decoding() {
+    use rmpv::Value;
+    use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
+
+    let record = |fields: &[(&str, Value)]| {
+        Value::Map(fields.iter().map(|(name, value)| ((*name).into(), value.clone())).collect())
+    };
+    let (name, key, none) = (tree_of(&machine()), tree_of(&key_id()), || Value::Array(Vec::new()));
+    let (user, end) = (r"CORP\ada".parse().unwrap(), Some((Timestamp(4), EndCause::Removed)));
+    let ended = Assignment {
+        last: Timestamp(2),
+        end,
+        ..Assignment::new(user, AssignedBy::Device(None), Timestamp(3))
+    };
+    let assignment = record(&[
+        ("user", tree_of(&ended.user)),
+        ("source", record(&[("Device", Value::Nil)])),
+        ("first", 1.into()),
+        ("last", 2.into()),
+        ("rights_from", 3.into()),
+        ("end", tree_of(&end)),
+        ("is_still_named", true.into()),
+    ]);
+    let held = Change::KeysInUse { machine: machine(), keys: vec![key_id()], is_lasting: true };
+    let past = KeyPast { was_lost: true, ..KeyPast::default() };
+    let mut old_past = record(&[("machines", none()), ("patterns", none()), ("was_lost", true.into())]);
+    set(&mut old_past, "user_waits_since", &5);
+    let fingerprint = Fingerprint([1; 32]);
+    #[rustfmt::skip]
+    let cases = [
+        ("AssignmentEnded", record(&[("machine", name.clone()), ("assignment", assignment)]),
+            Change::AssignmentEnded { machine: machine(), assignment: ended.into() }),
+        ("MachinePast", record(&[("machine", name.clone()), ("former_ids", none()), ("domain", "a".into()), ("first_seen", 1.into()), ("users", none())]),
+            Change::MachinePast { machine: machine(), domain: "a".to_owned() }),
+        ("MachineRenamed", record(&[("from", "OLD".into()), ("to", name.clone()), ("is_taken", false.into()), ("keys", vec![key.clone()].into())]),
+            held.clone()),
+        ("KeyMisfiled", record(&[("key_id", key.clone()), ("from", name), ("to", Value::Nil), ("leaves_nothing", false.into())]), held),
+        ("KeyGuarded", record(&[("key_id", key), ("fingerprint", tree_of(&fingerprint)), ("past", old_past)]),
+            Change::KeyGuarded { key_id: key_id(), fingerprint, past }),
+    ];
+    for (kind, fields, expected) in cases {
+        let mut change = record(&[(kind, fields)]);
+        convert_change(&mut change).unwrap();
+        assert_eq!(read::<Change>(&change).unwrap(), expected, "{kind}");
+    }
+}
+
+#[test]
+fn a_denial_with_a_reason_that_is_gone_gets_the_nearest_one() {
+    use strongroom_domain::access::records::reason::Reason;
+    use strongroom_values::ids::Role;
+
+    let gone =
+        ["Locked", "BeforeTheirTime", "Unconfirmed", "OtherInstallation"].map(|old| (old, Reason::OtherKey));
+    for (old, reason) in
+        gone.into_iter().chain([("MainUser", Reason::SignedIn), ("NeverUser", Reason::NeverUser)])
+    {
+        let mut denial = rmpv::Value::Map(Vec::new());
+        set(&mut denial, "NotTheirs", &(Role::Helpdesk, old));
+        convert_denial(&mut denial);
+        assert_eq!(read::<Denial>(&denial).unwrap(), Denial::NotTheirs(Role::Helpdesk, reason));
+    }
 }
 
 #[test]
@@ -98,7 +178,6 @@ fn two_person_control_keeps_decoding() {
     use strongroom_domain::access::credentials::invitations::{Invitee, Seat};
     use strongroom_domain::access::records::assignments::EndCause;
     use strongroom_domain::access::records::control::Control;
-    use strongroom_domain::access::records::key_past::KeyPast;
     use strongroom_domain::access::records::usage::FormerUser;
     use strongroom_values::tally::Slots;
 
@@ -264,17 +343,10 @@ fn the_reports_and_recoveries_of_agents_keep_decoding() {
 
 #[test]
 fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_decoding() {
-    use strongroom_values::ids::{UserName, VolumeId};
+    use strongroom_values::ids::VolumeId;
 
     let (device, at) = (DeviceId(Uuid::from_u128(7)), Timestamp(3));
-    let (user, volume): (UserName, VolumeId) = (r"CORP\ada".parse().unwrap(), "D:".parse().unwrap());
-    let account = Account {
-        names: vec![user.clone()],
-        last: at,
-        days: vec![20_000],
-        never_opened: Some(vec![volume.clone()]),
-        is_from_importer: true,
-    };
+    let volume: VolumeId = "D:".parse().unwrap();
     let installation = Installation {
         device: Some(device),
         heard_at: at,
@@ -285,27 +357,18 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_decoding() {
         learnt: vec![key_id()],
         name: "pc-0001".to_owned(),
         serial: Some("SERIAL-1".parse().unwrap()),
-        counts_days: true,
-        settled_at: Some(at),
-        accounts: vec![account],
     };
     let mut written = Written(Vec::new());
     Usage {
         machine: machine(),
         installations: vec![installation],
         locked: vec![LockedKey { key_id: key_id(), volume, since: at }],
-        orders: vec![OfficerAssignment { user, devices: vec![device] }],
-        observed_since: at,
         former_users: Vec::new(),
-        waiting_ends: [].into(),
         imported_needs: None,
         source_imports: Default::default(),
         unit_import: None,
         listings: Vec::new(),
-        lost_users: Vec::new(),
         retired_by_import_at: None,
-        repetitions: Vec::new(),
-        renames: Default::default(),
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put_into(&mut written, &[1]);

@@ -1,4 +1,4 @@
-//! Rows of old feature levels come to what the release 0.4.0 made of them.
+//! Rows of old feature levels come to what the release 0.4.0 made of them, and give nobody a key that it refused.
 //!
 //! `testdata/levels.lz4` has states that the tests of that release built by the rules of the levels 1 to 13, and some in
 //! which a migration was under way. It cannot be made again, because those rules are gone. Its lines are:
@@ -10,11 +10,14 @@
 //! | `put TABLE KEY VALUE`, `delete TABLE KEY` | a change by the raise, or by the migrations that it began |
 //! | `gets KEY USER` | a user who got that key afterwards |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use strongroom_domain::access::ComputerFacts;
+use strongroom_domain::access::Computer;
+use strongroom_domain::access::disclosure::reason_for;
+use strongroom_domain::access::ties::account::Account;
+use strongroom_domain::access::ties::drives::DriveKey;
 use strongroom_domain::command::Reply;
 use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::keys::rotation::keys_of;
@@ -25,7 +28,7 @@ use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Row, RowsExt as _, StateError, StateExt as _, Table};
 use strongroom_rows::{Tables, TablesMut};
-use strongroom_values::ids::{LogPosition, Timestamp};
+use strongroom_values::ids::{LogPosition, Timestamp, UserName};
 
 use crate::levels::{LEVEL_OF_0_4, raise_level, stored_level};
 use crate::load::load_row;
@@ -140,11 +143,16 @@ impl Case {
     }
 }
 
-/// The rows of a computer that 0.4.0 has stored only with its first change, and has derived at each read until then.
-fn is_derived(case: &Case, (table, key): &(u8, Vec<u8>)) -> bool {
-    let machine = key.rsplit(|byte| *byte == 0).next().unwrap().to_vec();
-    [Table::Access, Table::Usage, Table::UserMachine].map(|table| table as u8).contains(table)
-        && !case.by_0_4.0.contains_key(&(Table::Usage as u8, machine))
+/// The tables that say who uses a computer. What they mean is tested, and not their rows.
+fn is_about_users(table: u8) -> bool {
+    use Table::*;
+    [Machine, Access, Usage, UserMachine, Visits, Decision, Upgrade].map(|table| table as u8).contains(&table)
+}
+
+/// The records of the computers, without their users.
+fn computers(rows: &RawRows) -> Vec<MachineRecord> {
+    let without_users = |machine| MachineRecord { users: Vec::new(), users_seen_at: Vec::new(), ..machine };
+    rows.all().into_iter().map(without_users).collect()
 }
 
 fn is_of_trail(table: u8) -> bool {
@@ -172,25 +180,88 @@ fn the_rows_become_those_that_0_4_0_has_made() {
         // 0.4.0 has audited the users that it removed, and this row points at such a record.
         [&mut raised, &mut expected].into_iter().for_each(|rows| LastEnding::delete(rows, ONLY_ROW));
         let differing = Vec::from_iter(raised.0.keys().chain(expected.0.keys()).filter(|key| {
-            !is_of_trail(key.0) && !is_derived(&case, key) && raised.0.get(key) != expected.0.get(key)
+            !is_of_trail(key.0) && !is_about_users(key.0) && raised.0.get(key) != expected.0.get(key)
         }));
         assert!(differing.is_empty(), "{}: {differing:?}", case.name);
+        assert_eq!(computers(&raised), computers(&expected), "{}", case.name);
+        assert_eq!(raised.of_tables(|table| table == Table::Upgrade as u8), [], "{}", case.name);
     }
 }
 
+/// The old rows of each case as they were before the upgrade to 0.4.0, and as that release left them.
+fn converted_cases() -> impl Iterator<Item = (String, RawRows, Timestamp, Vec<String>)> {
+    Case::all().into_iter().flat_map(|case| {
+        let mut later = case.by_0_4.clone();
+        raise_level(&mut later, case.at, case.position).unwrap();
+        let (at, gets) = (case.at, case.gets.clone());
+        [
+            (case.name.clone(), case.raised(), at, gets.clone()),
+            (format!("{} by 0.4.0", case.name), later, at, gets),
+        ]
+    })
+}
+
 #[test]
-fn the_same_users_get_each_key_as_after_the_upgrade_to_0_4_0() {
-    for case in Case::all() {
-        let (rows, mut gets) = (case.raised(), Vec::new());
+fn whoever_was_refused_a_key_is_still_refused() {
+    let mut wrong = Vec::new();
+    for (name, rows, at, gets) in converted_cases() {
         for machine in rows.all::<MachineRecord>() {
-            let computer = ComputerFacts::read(&rows, &machine, case.at).unwrap();
-            for key in keys_of(&rows, &machine).unwrap() {
-                let holders = computer.holders(&rows, &key).unwrap();
-                gets.extend(holders.iter().map(|holder| format!("gets {} {}", key.key.id, holder.user)));
+            let computer = Computer::read(&rows, &machine.id).unwrap();
+            for key in keys_of(&rows, &machine).unwrap().into_iter().map(|stored| stored.key) {
+                let users =
+                    computer.holders(&rows, &key, at).unwrap().into_iter().flat_map(|own| own.names());
+                let new =
+                    users.map(|user| format!("gets {} {user}", key.id)).filter(|line| !gets.contains(line));
+                wrong.extend(new.map(|line| format!("{name}: {line}")));
             }
         }
-        assert_eq!(gets, case.gets, "{}", case.name);
     }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn whoever_got_a_key_still_gets_it_or_has_a_proposal_waiting() {
+    let (mut outcomes, mut wrong) = (BTreeMap::<_, usize>::new(), Vec::new());
+    for (name, rows, at, gets) in converted_cases() {
+        for line in BTreeSet::from_iter(gets) {
+            let [_, key, user] = Vec::from_iter(line.split(' '))[..] else { panic!("{line}") };
+            let key = strongroom_domain::keys::lookup::key(&rows, key.parse().unwrap()).unwrap().unwrap();
+            let user: UserName = user.parse().unwrap();
+            let (computer, account) =
+                (Computer::read(&rows, &key.machine).unwrap(), Account::named(&rows, &user).unwrap());
+            let theirs = || {
+                computer
+                    .assignments
+                    .iter()
+                    .filter(|own| account.has_name_of(own) || own.sid.as_ref() == Some(&user))
+            };
+            let drives = DriveKey::all_of(&rows, &key.machine).unwrap();
+            let is_newest = drives.iter().any(|own| own.id == key.id && own.is_newest_among(&drives));
+            let reason = reason_for(&rows, &key, &user, at).unwrap();
+            let outcome = if reason.gives_key() {
+                reason.code()
+            } else if theirs().any(|own| own.is_proposal()) {
+                "proposal"
+            } else if !is_newest && theirs().any(|own| own.live_ties().next().is_some()) {
+                // To confirm a proposal would not give this key either.
+                "has the newer key"
+            } else if theirs().any(|own| own.end.is_none() && !computer.is_authoritative(own.source.device()))
+            {
+                "on an unverified device"
+            } else {
+                wrong.push(format!("{name}: {line}: {reason:?}"));
+                continue;
+            };
+            *outcomes.entry(outcome).or_default() += 1;
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    // Most of these users have only signed in, and levels up to 12 have no days of use.
+    assert!(outcomes["assigned"] >= 6 && outcomes["imported"] >= 4, "{outcomes:?}");
+    assert!(
+        outcomes["proposal"] > 10 * (outcomes["has the newer key"] + outcomes["on an unverified device"]),
+        "{outcomes:?}"
+    );
 }
 
 #[test]
@@ -205,7 +276,7 @@ fn the_audit_trail_stays_as_it_is_and_a_second_raise_changes_nothing() {
 }
 
 #[test]
-fn the_rows_of_level_14_change_only_in_their_level_and_in_what_was_derived() {
+fn the_rows_of_level_14_change_only_in_their_level_and_their_users() {
     for case in Case::all().into_iter().filter(|case| case.level.0 >= 12) {
         let mut rows = case.by_0_4.clone();
         raise_level(&mut rows, Timestamp(u64::MAX), case.position).unwrap();
@@ -216,7 +287,7 @@ fn the_rows_of_level_14_change_only_in_their_level_and_in_what_was_derived() {
             rows.0
                 .keys()
                 .chain(case.by_0_4.0.keys())
-                .filter(|key| !is_derived(&case, key) && rows.0.get(key) != case.by_0_4.0.get(key)),
+                .filter(|key| !is_about_users(key.0) && rows.0.get(key) != case.by_0_4.0.get(key)),
         );
         assert!(differing.is_empty(), "{}: {differing:?}", case.name);
     }

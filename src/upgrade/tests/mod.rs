@@ -17,6 +17,7 @@ mod recipients;
 mod retention;
 mod revocation;
 mod tail;
+mod ties;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -205,6 +206,9 @@ fn cluster() -> ClusterRecord {
     }
 }
 
+/// The variants and tables that no release up to 0.4.0 had.
+const UNRELEASED: [&str; 3] = ["Suspension", "TiesResumed", "Visits"];
+
 /// All variants of `T` except those with files of their own, so that none can be forgotten here.
 fn variants_of<T: DeserializeOwned>() -> BTreeSet<String> {
     let all = strongroom_domain::testing::variants_of::<T>().iter();
@@ -213,6 +217,7 @@ fn variants_of<T: DeserializeOwned>() -> BTreeSet<String> {
         .filter(|name| !invitations::PINNED.contains(name) && !lineage::PINNED.contains(name))
         .filter(|name| !revocation::PINNED.contains(name) && !notify::PINNED.contains(name))
         .filter(|name| !recipients::PINNED.contains(name) && !growth::PINNED.contains(name))
+        .filter(|name| !UNRELEASED.contains(name))
         .map(ToString::to_string)
         .collect()
 }

@@ -77,9 +77,10 @@ async fn key_ids(cluster: &LocalCluster) -> BTreeSet<KeyId> {
     let client = cluster.client("auditor", &ALL).expect("a client");
     let of_user = FindRequest { user: r"CORP\user1".to_owned(), ..FindRequest::default() };
     let mut found = BTreeSet::new();
-    for key in client.find(&of_user).await.expect("an answer").keys {
-        // A machine may have keys that its user does not get.
-        let of_machine = FindRequest { machine: key.machine, ..FindRequest::default() };
+    let machines = client.find(&of_user).await.expect("an answer").keys.into_iter().map(|key| key.machine);
+    // The user has no tie to the keys of the agent's machine.
+    for machine in machines.chain([strongroom_local_cluster::AGENT_MACHINE.to_owned()]) {
+        let of_machine = FindRequest { machine, ..FindRequest::default() };
         let keys = client.find(&of_machine).await.expect("an answer").keys;
         found.extend(keys.into_iter().map(|key| key.key_id.parse::<KeyId>().expect("a key id")));
     }

@@ -130,16 +130,8 @@ fn a_layer_of_access_imports_only_those_below_it() {
 }
 
 /// The types to which several layers add methods.
-const SHARED_TYPES: [&str; 8] = [
-    "Computer",
-    "ComputerFacts",
-    "MachineAccess",
-    "Usage",
-    "KeyPast",
-    "ImportStatement",
-    "MachineLabel",
-    "Stated<Listing>",
-];
+const SHARED_TYPES: [&str; 7] =
+    ["Computer", "MachineAccess", "Usage", "KeyPast", "Assignments", "MachineLabel", "Stated<Listing>"];
 
 /// A call of a method needs no import, so the test above does not see it.
 #[test]
@@ -161,9 +153,9 @@ fn a_layer_of_access_calls_no_method_of_a_layer_above_it() {
 }
 
 #[test]
-fn the_decision_and_the_computer_read_no_row() {
+fn the_rule_and_the_computer_read_no_row() {
     let access = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/domain/access");
-    for file in ["decision", "computer"].into_iter().flat_map(|layer| files(access.join(layer))) {
+    for file in files(access.join("computer")).into_iter().chain([access.join("ties/rule.rs")]) {
         let code = code_of(std::slice::from_ref(&file));
         assert!(!code.contains("Rows") && !code.contains("StateError"), "{}", file.display());
     }

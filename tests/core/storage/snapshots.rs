@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-use strongroom_domain::access::records::usage::PEOPLE_MAX;
+
 use strongroom_domain::machines::UserMachine;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::RowsExt as _;
@@ -103,10 +103,8 @@ async fn a_row_deleted_at_the_leader_is_gone_where_its_snapshot_is_installed() {
     };
     let [first] = &users(&lagging)[..] else { panic!("the user of one key") };
 
-    // Users of the same machine, of which only the newest are kept.
-    for number in 1..=PEOPLE_MAX as u64 {
-        leader.apply(&sample::escrow(leader.next, number * 100)).await;
-    }
+    // The same machine's next key has another user, who replaces the first.
+    leader.apply(&sample::escrow(leader.next, 100)).await;
     assert!(!users(&leader).contains(first));
     let file = leader.storage.state_store.snapshot().await.unwrap();
     install(&lagging, transfer(&file, lagging.storage.state_store.snapshots()).await.unwrap()).await.unwrap();

@@ -83,6 +83,7 @@ async fn a_pc_is_encrypted_by_policy_and_its_password_is_replaced_after_a_recove
     }
     assert!(status().contains("\"compliant\""), "{}", status());
 
+    text(test.strongroom("officer", &[1], &["machine", "user", "add", "PC-1", r"CORP\user1"]));
     for letter in ['C', 'D'] {
         let old = pc.password(letter);
         assert!(text(recover(&test, "helpdesk", &old)).contains(&old.secret));

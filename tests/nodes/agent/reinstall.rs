@@ -32,10 +32,13 @@ async fn an_agent_with_a_new_key_pair_replaces_the_key_that_it_cannot_prove() {
 pub async fn reinstall(agent: PathBuf) {
     let rollout = Rollout::new(agent).await;
     let old_key = rollout.install(ADA).id("key").expect("a key");
+    rollout.assign(ADA);
     assert!(!rollout.findings().contains("key-not-proved"));
 
     let new = rollout.install(BEN);
     let new_key = new.id("key").expect("a key");
+    rollout.assert_denied(&new_key, BEN);
+    rollout.assign(BEN);
     rollout.assert_denied(&new_key, ADA);
     rollout.assert_denied(&old_key, BEN);
     rollout.assert_opens(&new, BEN);
@@ -67,6 +70,7 @@ pub async fn replace_key_pair(agent: PathBuf) {
     let confirm = ["rotation", "confirm", "--machine", MACHINE, &old_key];
     let (code, error) = failure(&rollout.test.run_as(&device.path("profile"), &[1], &confirm, ""));
     assert!(code == 5 && error.to_string().contains("was not escrowed by this agent"), "{error}");
+    rollout.assign(ADA);
     rollout.assert_opens(&device, ADA);
     device.check_is_protected(&rollout.test).await;
 }
@@ -104,6 +108,11 @@ impl Rollout {
 
     fn run(&self, profile: &str, arguments: &[&str]) -> Output {
         self.test.strongroom(profile, &[1], arguments)
+    }
+
+    /// Stands in for three days of sign-ins.
+    fn assign(&self, user: &str) {
+        succeeded(self.run("officer", &["machine", "user", "add", MACHINE, user]));
     }
 
     fn findings(&self) -> String {

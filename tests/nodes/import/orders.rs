@@ -68,6 +68,9 @@ impl Story {
             Record::Key => json!({"id": id, "deviceId": device, "createdDateTime": made, "volumeType": kind, "key": secret}),
             Record::Entra => json!({"deviceId": device, "displayName": name, "createdDateTime": enrolled,
                 "registeredOwners": [{"userPrincipalName": owner}]}),
+            Record::Intune if self.has_primary_user() => json!({"azureADDeviceId": device, "deviceName": name,
+                "enrolledDateTime": enrolled, "serialNumber": format!("SN{}X", self.computer),
+                "userPrincipalName": owner, "primaryUsers": [{"userPrincipalName": owner}]}),
             Record::Intune => json!({"azureADDeviceId": device, "deviceName": name, "enrolledDateTime": enrolled,
                 "serialNumber": format!("SN{}X", self.computer), "userPrincipalName": owner}),
         }
@@ -82,26 +85,33 @@ impl Story {
         self.files.iter().flatten().any(|own| *own == (installation, record))
     }
 
-    fn is_listed(&self, installation: u64) -> bool {
-        self.has(installation, Record::Entra) || self.has(installation, Record::Intune)
+    /// Otherwise Intune names the owner only as the person who enrolled the device, which makes no tie.
+    fn has_primary_user(&self) -> bool {
+        !self.computer.is_multiple_of(9)
+    }
+
+    fn names_owner(&self, installation: u64) -> bool {
+        self.has(installation, Record::Entra)
+            || (self.has_primary_user() && self.has(installation, Record::Intune))
     }
 
     /// Whether the owner of installation `own` must get the key of installation `of`, or must not. `None` if the files leave it open.
     fn verdict(&self, own: u64, of: u64) -> Option<bool> {
-        let is_told = self.has(of, Record::Key);
-        if own < of {
-            return (is_told || (own + 1..INSTALLATIONS).any(|later| self.is_listed(later))).then_some(false);
-        }
-        if own > of {
-            return (is_told && !(self.has(own, Record::Intune) && self.has(of, Record::Intune)))
-                .then_some(false);
+        // Only the device's id joins an owner and a key.
+        if own != of || !self.names_owner(own) || !self.has(own, Record::Key) {
+            return Some(false);
         }
         // If a former device has the name, and a table has put the key there, an officer may have to merge the two.
         let is_device = |record: &Record| matches!(record, Record::Entra | Record::Intune);
         let first_list = self.files.iter().find(|file| file.iter().any(|(_, record)| is_device(record)));
         let has_name = first_list.is_some_and(|file| file.iter().any(|(listed, _)| *listed == own));
         let is_in_table = [true, false].iter().any(|&is_dated| self.has(of, Record::Table { is_dated }));
-        (own == NEWEST && self.is_listed(own) && if is_in_table { has_name } else { is_told }).then_some(true)
+        // An undated key that comes later may be that of a newer installation.
+        let later_files = self.files.iter().skip_while(|file| !file.contains(&(own, Record::Key)));
+        let is_in_doubt = later_files
+            .flatten()
+            .any(|&(other, record)| other != own && record == (Record::Table { is_dated: false }));
+        (own == NEWEST && !is_in_doubt && (has_name || !is_in_table)).then_some(true)
     }
 }
 

@@ -24,3 +24,6 @@ strongroom restore acme.backup --config node-1/node.toml --identity - --yes < of
 start 1
 strongroom health --admin 127.0.0.1:7422 --wait 60
 strongroom salvage old-disk --identity offline-identity.txt --profile profiles/officer --apply
+
+# The restore has suspended the ties of users to keys.
+strongroom machine user resume --yes --profile profiles/officer

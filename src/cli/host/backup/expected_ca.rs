@@ -10,8 +10,8 @@ use strongroom_node::backup::{Backup, BackupError};
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_protocol::tls::{CertificateFacts, fingerprint};
 
-use crate::host::terminal::Terminal;
 use crate::output::{facts, who, wrapped};
+use crate::terminal::Terminal;
 use crate::{Exit, Failure, Global, Printer};
 
 /// Hexadecimal digits of a fingerprint.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, ClientOptions, Deposit, ExemptionDecision};
 use strongroom_domain::policy::ticket;
-use strongroom_local_cluster::{AGENT_MACHINE, LocalCluster};
+use strongroom_local_cluster::LocalCluster;
 use strongroom_protocol::clock::now;
 use strongroom_protocol::proto::{
     ChangeMachineRequest, Consistency, CreateEnrolmentKeyRequest, InviteRequest,
@@ -123,7 +123,7 @@ async fn put_keys_in_doubt(importer: &Client) -> Result<(), Failure> {
 /// The machines of the demo's earlier steps never report, except the one with the agent.
 async fn retire_demo_machines(officer: &Client) -> Result<(), Failure> {
     let names = MACHINES.into_iter().chain([AFTER_THE_LOSS]).map(|(machine, ..)| machine);
-    for machine in names.filter(|machine| *machine != AGENT_MACHINE).collect::<BTreeSet<_>>() {
+    for machine in names.collect::<BTreeSet<_>>() {
         let request = ChangeMachineRequest {
             machine: machine.to_owned(),
             change: "retire".to_owned(),

@@ -78,8 +78,9 @@ impl DemoDevice {
 
     /// Opens the volume with what `node` gives back. The agent then replaces that key.
     pub async fn unlock(&self, cluster: &LocalCluster, node: NodeId) -> Result<String, Failure> {
+        // The user has signed in on one day only, so they have no tie to the key yet.
         let (desk, key_id) = (
-            cluster.client("helpdesk", &[node])?,
+            cluster.client("helpdesk-advanced", &[node])?,
             self.key_id.ok_or_else(|| {
                 failed("the test disk was not encrypted. This is a bug in the demo: please report it")
             })?,

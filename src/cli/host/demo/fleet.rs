@@ -133,7 +133,9 @@ impl SampleMachine {
 
     fn imported_key(self) -> Result<ImportedDeposit, Failure> {
         let made_at = Some(self.time(self.days_encrypted()));
-        Ok(ImportedDeposit { deposit: self.key()?, machine_domain: DOMAIN.to_owned(), made_at })
+        // Only a row that has both the key and the user ties them.
+        let deposit = Deposit { user: Some(self.user()?), ..self.key()? };
+        Ok(ImportedDeposit { deposit, machine_domain: DOMAIN.to_owned(), made_at })
     }
 
     fn inventory(self) -> Result<(ImportedMachine, Label), Invalid> {

@@ -17,7 +17,7 @@ use hyper::header::{COOKIE, SET_COOKIE};
 use serde::Serialize;
 use strongroom_agent::has_cryptsetup;
 use strongroom_client::{ClientError, Deposit};
-use strongroom_local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster};
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::https;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
@@ -229,9 +229,9 @@ async fn play(dir: PathBuf, stay: bool, record: &mut DemoRecord) -> Result<Demo,
 /// Machine, volume and kind of a key to escrow.
 type DemoKey = (&'static str, &'static str, SecretKind);
 
-/// The keys that are escrowed before the leader is lost.
+/// The keys that are escrowed before the leader is lost. None is of the agent's machine, where an import would make no tie.
 const MACHINES: [DemoKey; 6] = [
-    (AGENT_MACHINE, "C:", SecretKind::BitlockerPassword),
+    ("PC-0004", "C:", SecretKind::BitlockerPassword),
     ("LNX-0001", "/dev/nvme0n1p3", SecretKind::LuksRecovery),
     ("MAC-0001", "disk3s1", SecretKind::FilevaultRecovery),
     ("PC-0002", "C:", SecretKind::BitlockerPassword),
@@ -407,13 +407,13 @@ impl Demo {
         let signed_in = https::send(&tls, Request::get(link.url), String::new()).await.map_err(failed)?;
         let cookie = signed_in.headers().get(SET_COOKIE).and_then(|set| set.to_str().ok()?.split(';').next());
         let portal = format!("https://{}/", layout.node(node)?.web_address().unwrap_or_default());
-        let search =
-            Request::get(format!("{portal}?q={AGENT_MACHINE}")).header(COOKIE, cookie.unwrap_or_default());
+        let machine = &self.keys[0].deposit.machine;
+        let search = Request::get(format!("{portal}?q={machine}")).header(COOKIE, cookie.unwrap_or_default());
         let page = https::send(&tls, search, String::new()).await.map_err(failed)?;
         let key_id = self.keys[0].receipt.key_id.to_string();
         expect(String::from_utf8_lossy(page.body()).contains(&key_id), "the portal finds a key")?;
         Ok(format!(
-            "the help desk signed in at {portal} and found the key of {AGENT_MACHINE}; `demo --stay` lets you sign in too"
+            "the help desk signed in at {portal} and found the key of {machine}; `demo --stay` lets you sign in too"
         ))
     }
 

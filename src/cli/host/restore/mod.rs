@@ -35,7 +35,7 @@ use super::backup::ExpectedCa;
 use super::identity::load_identity;
 use super::node_config::{INSTALLED_CONFIG, NodeConfig};
 use super::setup::{self, DATA_DIR, HostFlags};
-use super::terminal::Terminal;
+use crate::terminal::Terminal;
 use crate::{Exit, Failure, Global, Printer};
 
 /// Restore the cluster from a backup or a node's disk.

@@ -343,6 +343,7 @@ impl Outcome {
                 );
             }
             step(AFTER_A_RESTORE, String::new());
+            step(TIES_ARE_SUSPENDED, "strongroom machine user resume".to_owned());
             if self.origin == "restored" {
                 step(SETTINGS_ARE_MISSING, String::new());
             }
@@ -368,6 +369,9 @@ const AFTER_A_DRILL: &str = "The node resumes automatically once the other clust
     their trust in every restore of an earlier backup. Clients never trust a test made with --copy.";
 const SETTINGS_ARE_MISSING: &str = "New hosts do not inherit settings. On each one, set up the portal's certificate, \
     sign-in and notifications again from the node.toml in your safe. One of them also needs the import timer.";
+const TIES_ARE_SUSPENDED: &str = "Users now need an approval for their keys, because they may have lost their access since. \
+    That lasts until they sign in to their computer or a salvage confirms them. The advanced help desk is not affected. Once the lost \
+    removals and losses are repeated, an officer can resume all users at once:";
 const AFTER_A_RESTORE: &str = "Run `strongroom salvage` on every other old disk and newer backup. Repeat \
     any revocations and changes of policy or recipients that it does not recover. Point agents and \
     profiles at the new hosts, unless these have the old names.";

@@ -7,7 +7,7 @@ use strongroom_node::seal::{NodeKey, offline_identity, offline_recipient};
 use strongroom_values::secret::Secret;
 
 use super::host::{Host, Purpose, Work};
-use crate::host::terminal::Terminal;
+use crate::terminal::Terminal;
 use crate::whole_file::{IfExists, WholeFile};
 use crate::{Exit, Failure};
 

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use strongroom_node::seal::NodeKey;
 
-use crate::host::terminal::Terminal;
 use crate::host::tpm;
 use crate::host::tpm::SEALED_IDENTITY;
 use crate::install::tool;
+use crate::terminal::Terminal;
 use crate::{Exit, Failure};
 
 pub(super) const CONFIG_DIR: &str = "/etc/strongroom";

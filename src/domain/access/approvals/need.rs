@@ -22,7 +22,7 @@ use strongroom_values::ids::{KeyId, Timestamp, UserName};
 
 use crate::access::computer::Computer;
 use crate::access::people::UserNames;
-use crate::access::records::assignments::EndCause;
+use crate::access::records::assignments::{Assignment, EndCause};
 use crate::access::records::key_past::{KEPT_PATTERNS_MAX, KeyPast};
 use crate::access::records::lookup;
 use crate::keys::sources::SecretRecord;
@@ -65,9 +65,8 @@ pub(crate) fn requires_approval(
     rows: &dyn Rows,
     policy: &Policy,
     key: &KeyRecord,
-    at: Timestamp,
 ) -> Result<bool, StateError> {
-    ApprovalPatterns::of(policy).apply_to(rows, key, at)
+    ApprovalPatterns::of(policy).apply_to(rows, key)
 }
 
 /// The patterns that matched a person through a name that is no longer linked to this one. The row key is only a digest
@@ -102,12 +101,7 @@ pub enum Need {
 
 impl Need {
     /// The most serious reason that applies to a key; `None` if the key needs no approval or does not exist.
-    pub fn of(
-        rows: &dyn Rows,
-        policy: &Policy,
-        key: KeyId,
-        at: Timestamp,
-    ) -> Result<Option<Self>, StateError> {
+    pub fn of(rows: &dyn Rows, policy: &Policy, key: KeyId) -> Result<Option<Self>, StateError> {
         let Some(key) = crate::keys::lookup::key(rows, key)? else { return Ok(None) };
         if is_lost(rows, &key)? {
             return Ok(Some(Self::Lost));
@@ -117,7 +111,7 @@ impl Need {
                 return Ok(Some(Self::WasLost));
             }
         }
-        Ok(requires_approval(rows, policy, &key, at)?.then_some(Self::Policy))
+        Ok(requires_approval(rows, policy, &key)?.then_some(Self::Policy))
     }
 }
 
@@ -141,7 +135,7 @@ impl<'a> ApprovalPatterns<'a> {
     }
 
     /// Whether a reveal of `key` requires approval.
-    pub fn apply_to(&self, rows: &dyn Rows, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
+    pub fn apply_to(&self, rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
         let copies = SecretRecord::read(rows, key.fingerprint)?.keys;
         for copy in BTreeSet::from_iter(copies.into_iter().chain([key.id])) {
             let past = KeyPast::of(rows, copy)?;
@@ -156,7 +150,7 @@ impl<'a> ApprovalPatterns<'a> {
             };
             if is_lost()?
                 || (!self.patterns.is_empty()
-                    && !self.on_machine(rows, &Computer::read(rows, &machine, at)?, key)?.is_empty())
+                    && !self.on_machine(rows, &Computer::read(rows, &machine.id)?, key)?.is_empty())
             {
                 return Ok(true);
             }
@@ -189,7 +183,7 @@ impl<'a> ApprovalPatterns<'a> {
             at >= key.escrowed_at || (is_by_command && disk_since.is_some_and(|since| at >= since))
         };
         let users = computer.assignments.iter().filter(|assignment| assignment.end.is_none_or(counts));
-        for user in BTreeSet::from_iter(users.map(|assignment| &assignment.user)) {
+        for user in BTreeSet::from_iter(users.flat_map(Assignment::names)) {
             found.extend(self.on_user(rows, user)?);
         }
         let former = computer.usage.former_users.iter().filter(|user| counts(user.end));

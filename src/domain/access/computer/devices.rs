@@ -9,7 +9,6 @@
 
 use strongroom_values::ids::{DeviceId, KeyId, Role};
 
-use crate::access::records::assignments::{AssignedBy, Assignment};
 use crate::access::records::devices::{KnownDevice, TrustLevel};
 use crate::access::records::machine_access::MachineAccess;
 use crate::keys::KeyRecord;
@@ -30,14 +29,6 @@ impl MachineAccess {
     /// such a device *believed*.
     pub fn is_authoritative(&self, device: Option<DeviceId>) -> bool {
         !matches!(self.trust_level(device), TrustLevel::Unproved | TrustLevel::Rejected)
-    }
-
-    /// Whether a report of `device` can end `assignment`. Only a trusted device can end the assignments of another,
-    /// unverified device: of two devices that claim a name, the first caller may be the stranger.
-    pub fn may_end_assignment(&self, device: Option<DeviceId>, assignment: &Assignment) -> bool {
-        assignment.source == AssignedBy::Device(device)
-            || self.is_trusted(device)
-            || (self.is_authoritative(device) && self.is_authoritative(assignment.source.device()))
     }
 
     /// Whether `device` may confirm or retire `key`.

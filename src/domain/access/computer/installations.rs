@@ -7,8 +7,7 @@
 //! - A silent device is *replaced* by a later one that is verified or accepted, or by an authoritative successor.
 //! - A renamed computer is not replaced by one that takes its old name. The newcomer is a *second computer*.
 
-use strongroom_values::ids::{DeviceId, MachineId, Timestamp};
-use strongroom_values::typed::lower;
+use strongroom_values::ids::{DeviceId, Timestamp};
 
 use super::Computer;
 use crate::access::records::devices::{DEVICES_MAX, KnownDevice, TrustLevel};
@@ -70,7 +69,7 @@ impl Computer {
     }
 
     /// When `device` was replaced; `None` if it was not, or if one of its drives is known to be still in the computer.
-    pub(crate) fn replaced_since(&self, device: Option<DeviceId>) -> Option<Timestamp> {
+    pub fn replaced_since(&self, device: Option<DeviceId>) -> Option<Timestamp> {
         let later = self.replacement_of(device)?;
         let has_drive = self.usage.of(device)?.successor.is_some()
             || self.usage.locked.iter().any(|locked| self.has_proved(device, locked.key_id));
@@ -108,20 +107,6 @@ impl Computer {
         })
     }
 
-    /// Whether `name` is the present host name or the serial number of the computer with this `installation`.
-    pub(crate) fn is_known_as(&self, installation: &Installation, name: &MachineId) -> bool {
-        let enrolled_as = || {
-            installation.device.and_then(|id| self.device(id)).map(|device| host_of(&device.identity.name))
-        };
-        let host =
-            Some(installation.name.clone()).filter(|reported| !reported.is_empty()).or_else(enrolled_as);
-        host == Some(host_of(name.as_str()))
-            || installation
-                .serial
-                .as_ref()
-                .is_some_and(|serial| lower(serial.as_str()) == lower(name.as_str()))
-    }
-
     /// Whether an authoritative device that is in use reports the host name `name`.
     pub(crate) fn is_called(&self, name: &str) -> bool {
         let (name, mut installations) = (host_of(name), self.usage.installations.iter());
@@ -130,17 +115,6 @@ impl Computer {
                 && self.is_authoritative(installation.device)
                 && self.is_in_use(installation.device)
         })
-    }
-
-    /// `installation`, and the other installations whose sign-ins were on one of its drives.
-    pub(super) fn sharing_drives_of<'a>(&'a self, installation: &'a Installation) -> Vec<&'a Installation> {
-        let is_sharing = |other: &&Installation| {
-            other.device == installation.device
-                || (installation.device.is_none() && self.is_authoritative(other.device))
-                || self.has_successor(installation, other.device)
-                || (self.has_successor(other, installation.device) && other.began_at == installation.began_at)
-        };
-        self.usage.installations.iter().filter(is_sharing).collect()
     }
 
     /// Whether `device` is the successor of `earlier`, directly or through a chain of successors.

@@ -59,6 +59,11 @@ impl Computer {
         self.is_trusted(device) && (device.is_none() || !is_sent_by_another())
     }
 
+    /// Whether `key` stays withheld after a salvage until an import sends it again.
+    pub fn awaits_import(&self, key: &KeyRecord) -> bool {
+        self.is_withheld_without_sender(key.id) && !self.waits_for_device(key)
+    }
+
     /// Whether a secret from `device` wins against an imported secret with the same key ID. A computer certificate
     /// alone is not enough.
     pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
@@ -68,36 +73,13 @@ impl Computer {
         }
         self.row.outranks_imports(device, keys)
     }
-
-    /// Whether only a salvage has said that `key` belongs to this computer. A salvage does not know which import's
-    /// guess had put the key here.
-    pub(crate) fn is_only_salvaged(&self, key: KeyId) -> bool {
-        self.is_withheld_without_sender(key) && !self.usage.renames.unreviewed.contains(&key)
-    }
 }
 
 impl MachineAccess {
     /// Those of `keys` that should open a volume of the computer now.
     pub fn current_keys<'k>(&self, keys: &'k [MachineKeyState]) -> impl Iterator<Item = &'k MachineKeyState> {
-        let closed = self.closed_ids();
+        let closed = BTreeSet::from_iter(self.closed_keys.iter().copied());
         keys.iter().filter(move |state| is_in_use(&state.key) && !closed.contains(&state.key.id))
-    }
-
-    pub(crate) fn closed_ids(&self) -> BTreeSet<KeyId> {
-        self.closed_keys.iter().map(|closed| closed.key_id).collect()
-    }
-
-    /// When `key` was closed, if only imports show that it has left the computer.
-    pub(crate) fn closed_by_import_at(&self, key: KeyId) -> Option<Timestamp> {
-        self.closed_keys
-            .iter()
-            .find(|closed| closed.key_id == key && closed.by_import)
-            .map(|closed| closed.at)
-    }
-
-    /// When `key` was *closed*: it left the computer without a rotation, for example with a replaced disk.
-    pub(crate) fn closed_at(&self, key: KeyId) -> Option<Timestamp> {
-        self.closed_keys.iter().find(|closed| closed.key_id == key).map(|closed| closed.at)
     }
 
     /// Whether an importer stored `key`, and no authoritative device has sent its secret since.

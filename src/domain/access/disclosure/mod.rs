@@ -2,8 +2,8 @@
 //!
 //! `judge` reads the state, the policy and the request, and changes nothing. Apply and
 //! a node that has lost its quorum run the same checks, in this order, and the first one that fails gives the answer:
-//! role, key, scope, user, kind of secret, limits, approval. The check of the user asks the decision
-//! (`access::decision`). The text of a refusal reveals no more about a key or its computer than the caller may know.
+//! role, key, scope, user, kind of secret, limits, approval. The check of the user asks the rule
+//! (`access::ties`). The text of a refusal reveals no more about a key or its computer than the caller may know.
 //!
 //! | module | contents |
 //! |---|---|
@@ -14,6 +14,9 @@ mod as_text;
 pub mod tallies;
 pub mod wave;
 
+use crate::access::computer::Computer;
+use crate::access::records::assignments::EndCause;
+use crate::access::ties::account::Account;
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
 use strongroom_values::refusal::Refusal;
@@ -25,14 +28,10 @@ pub use super::records::denial::{DENIALS_PER_HOUR_MAX, DenialCause};
 use crate::access::approvals::need::{is_lost, opened_by, requires_approval};
 use crate::access::approvals::reveal::Approval;
 use crate::access::approvals::{self, REVEALS_PER_DAY};
-use crate::access::computer::facts::ComputerFacts;
 use crate::access::credentials::scope::Members;
-use crate::access::decision::cause::Cause;
-use crate::access::people::UserNames;
 use crate::access::records::denial::{Denial, Limit};
 use crate::access::records::lookup;
 use crate::access::records::reason::Reason;
-use crate::keys::rotation::MachineKeyState;
 use crate::keys::sources::KeySources;
 use crate::keys::{self, KeyRecord};
 use crate::machines::MachineRecord;
@@ -126,7 +125,7 @@ impl RepeatLimit {
             && policy_version == self.policy_version
     }
 
-    /// Whether `asked` is within the limit, and its user still has the assignment that allowed the reveal. `index` is
+    /// Whether `asked` is within the limit, and its user still has the tie that allowed the reveal. `index` is
     /// the log index of the state in which the original reveal was decided.
     ///
     /// # Errors
@@ -140,11 +139,16 @@ impl RepeatLimit {
         // A replica that lacks the key cannot show it anyway.
         let Some(key) = keys::lookup::key(rows, asked.key_id)? else { return Ok(true) };
         // The key of a lost computer is shown only with an approval, and never in self-service.
-        if is_lost(rows, &key)? && (self.approved_until.is_none() || asked.by.role == Role::SelfService) {
-            return Ok(false);
+        if is_lost(rows, &key)? {
+            let reason =
+                asked.beneficiary().map(|user| reason_for(rows, &key, &user, asked.at)).transpose()?;
+            return Ok(self.approved_until.is_some()
+                && asked.by.role != Role::SelfService
+                && reason.is_none_or(|reason| matches!(reason, Reason::Ended(EndCause::Lost, _)))
+                && !was_lost_after(rows, &key, self.shown_at)?);
         }
         let Some(user) = asked.beneficiary() else { return Ok(true) };
-        let since = assigned_since(rows, &*policy::in_force(rows)?, &key, &user, asked.at)?;
+        let since = tied_since(rows, &key, &user, asked.at)?;
         Ok(since.is_some_and(|since| since <= self.shown_at))
     }
 }
@@ -157,37 +161,37 @@ impl RevealRequest<'_> {
     }
 }
 
+/// Whether a loss has ended ties of the computer of `key` after the time `at`.
+fn was_lost_after(rows: &dyn Rows, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
+    let computer = Computer::read(rows, &key.machine)?;
+    let mut ends = computer.assignments.iter().filter_map(|own| own.tie(key.id)?.end);
+    Ok(ends.any(|(ended_at, cause)| cause == EndCause::Lost && ended_at > at))
+}
+
 /// Since when `user` may have `key`; `None` if they may not.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn assigned_since(
+pub fn tied_since(
     rows: &dyn Rows,
-    policy: &Policy,
     key: &KeyRecord,
     user: &UserName,
     at: Timestamp,
 ) -> Result<Option<Timestamp>, StateError> {
-    let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-    let (computer, key) = (ComputerFacts::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
-    let names = UserNames::of(rows, &policy.domains, user)?;
-    Ok(computer.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
+    Computer::read(rows, &key.machine)?.tied_since(rows, &Account::named(rows, user)?, key, at)
 }
 
 /// Why `user` does or does not get `key`.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn cause_for(
+pub fn reason_for(
     rows: &dyn Rows,
-    policy: &Policy,
     key: &KeyRecord,
     user: &UserName,
     at: Timestamp,
-) -> Result<Cause, StateError> {
-    let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-    let (names, key) = (UserNames::of(rows, &policy.domains, user)?, MachineKeyState::of(rows, key.clone())?);
-    ComputerFacts::read(rows, &machine, at)?.cause(rows, &names, &key)
+) -> Result<Reason, StateError> {
+    Computer::read(rows, &key.machine)?.reason(rows, &Account::named(rows, user)?, key, at)
 }
 
 /// Decides a reveal. A refusal comes with the [`Denial`] that caused it, unless it says that the key does not exist.
@@ -234,9 +238,11 @@ pub(crate) fn judge_or_escalate(
         return denied(denial, Some(key.machine));
     }
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-    let cause = asked.beneficiary().map(|user| cause_for(rows, grounds.policy, &key, &user, asked.at));
-    let reason = cause.transpose()?.map_or(Reason::NoUser, Cause::reason);
-    let is_assigned = reason.gives_key();
+    let cause = asked.beneficiary().map(|user| reason_for(rows, &key, &user, asked.at));
+    let reason = cause.transpose()?.unwrap_or(Reason::NoUser);
+    // The key of a lost computer always needs an approval, so its last user need not be refused first.
+    let is_assigned =
+        reason.gives_key() || (matches!(reason, Reason::Ended(EndCause::Lost, _)) && is_lost(rows, &key)?);
     let approval = rows.row::<Approval>(&Approval::row_key(key.id, &asked.by.person()))?;
     let approval = approval.filter(|approval| approval_matches(approval, asked));
     let overruled = approval.as_ref().map(|approval| approval.overrules(rows)).transpose()?.flatten();
@@ -277,8 +283,7 @@ pub(crate) fn judge_or_escalate(
         return denied(denial, Some(key.machine));
     }
     let cause = user_denial.or(limit);
-    if cause.is_none() && !grounds.always_approve && !requires_approval(rows, grounds.policy, &key, asked.at)?
-    {
+    if cause.is_none() && !grounds.always_approve && !requires_approval(rows, grounds.policy, &key)? {
         return Ok((Disclosure::Granted(Box::new(Granted { key, machine, approval: None })), None));
     }
     // An approval that was given for an assigned user does not cover somebody who is not assigned.

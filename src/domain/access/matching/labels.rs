@@ -77,7 +77,7 @@ impl MachineLabel {
             else {
                 continue;
             };
-            let computer = Computer::of(rows, access, Some(usage))?;
+            let computer = Computer { row: access, usage };
             let serials =
                 computer.usage.listed_serial.as_ref().or(computer.serial.as_ref()).zip(self.serial.as_ref());
             let stored_domain = domain_of(rows, &id)?;

@@ -5,12 +5,10 @@
 //! |---|---|
 //! | `labels` | matches a row by its name and serial number |
 //! | `sources` | matches a row by the ID that Entra, Fleet or Jamf has for the computer |
-//! | `mixed_records` | whether one record may hold two computers, so that an import must not rename it |
 //! | `split_records` | finds two records that are probably one renamed computer |
 //! | `stated_users` | whether the users in a row are left out before it is committed |
 
 pub(crate) mod labels;
-pub mod mixed_records;
 pub mod sources;
 pub(crate) mod split_records;
 pub(crate) mod stated_users;

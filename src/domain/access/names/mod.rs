@@ -44,13 +44,6 @@ pub const CALLED_MAX: usize = 64;
 /// The length to which Windows cuts a name where it needs a NetBIOS name.
 const NETBIOS_LETTERS: usize = 15;
 
-/// Whether two ids have the same host name, and their domains are the same or at least one is missing.
-pub(crate) fn is_same_id(domains: &Domains, one: &MachineId, other: &MachineId) -> bool {
-    let (domain, other_domain) = (one.parts().1, other.parts().1);
-    one.has_host_of(other)
-        && (domain.is_empty() || other_domain.is_empty() || is_same_domain(domains, domain, other_domain))
-}
-
 impl MachineAccess {
     /// Every name that the computer has or had, and its serial number.
     ///

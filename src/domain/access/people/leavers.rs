@@ -1,8 +1,8 @@
 //! Leavers: people whose account is disabled or expired according to an import. They get no key, and cannot act in any
 //! role.
 //!
-//! A leaver only has a [`Disabled`] row, called the *mark*. Nothing is deleted and no name is released, so enabling the
-//! account restores everything. [`accounts`](crate::access::people::accounts) decides when a mark is set and cleared.
+//! A leaver only has a [`Disabled`] row, called the *mark*. No name is released, so enabling the
+//! account restores its roles, but none of its ties. [`accounts`](crate::access::people::accounts) decides when a mark is set and cleared.
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};

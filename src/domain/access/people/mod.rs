@@ -133,7 +133,7 @@ impl UserNames {
 
     /// Like [`UserNames::of`], with the domain aliases of the current policy.
     pub fn in_force(rows: &dyn Rows, user: &UserName) -> Result<Self, StateError> {
-        Self::of(rows, &crate::policy::in_force(rows)?.domains, user)
+        Self::of(rows, &crate::policy::PreparedUserRules::in_force(rows)?.domains, user)
     }
 
     /// The names, former ones included.
@@ -157,11 +157,22 @@ impl UserNames {
         self.iter().any(is_of_same_domain) && !self.contains(sid)
     }
 
-    /// Whether `assignment` belongs to this person. Under a former name, it must have begun before the rename.
+    /// Whether `assignment` has one of the names. Under a former name, it must have begun before the rename.
     pub fn have(&self, assignment: &Assignment) -> bool {
         self.0.iter().any(|(name, until)| {
-            *name == assignment.user && until.is_none_or(|until| assignment.rights_from <= until)
+            assignment.names().any(|own| own == name) && until.is_none_or(|until| assignment.first <= until)
         })
+    }
+
+    /// Just these `names`.
+    pub(crate) fn only(names: &[UserName]) -> Self {
+        Self(names.iter().map(|name| (name.clone(), None)).collect())
+    }
+
+    /// Adds the names of `other`, which knows better until when they were in use.
+    pub(crate) fn extend(&mut self, other: Self) {
+        self.0.retain(|(name, _)| !other.contains(name));
+        self.0.extend(other.0);
     }
 }
 

@@ -63,7 +63,9 @@ fn is_unused_or_shares_computer(
 ) -> Result<bool, StateError> {
     let machines: Vec<UserMachine> = rows.rows(&UserMachine::prefix(new), None, COMPARED_MACHINES_MAX)?;
     for row in &machines {
-        if lookup::access(rows, &row.machine)?.is_some_and(|access| access.mentions(old)) {
+        if lookup::access(rows, &row.machine)?
+            .is_some_and(|access| access.assignments.iter().any(|own| own.is_called(old)))
+        {
             return Ok(true);
         }
     }

@@ -1,61 +1,92 @@
-//! Assignments: the links between people and a computer.
+//! Assignments and ties. An *assignment* says that a device, an import or an officer has named a person for a computer. It gives
+//! no key by itself: only its *ties* do, each for one key. An imported assignment without a tie is a *proposal*.
 //!
-//! An assignment that has ended does not come back when its source repeats old information. Otherwise a nightly import
-//! of a stale directory would restore every expired user, and the next report would undo an officer's removal.
+//! What has ended stays stored, so that a source which repeats itself cannot bring it back.
+
+use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
+use strongroom_values::ids::{DeviceId, Identity, KeyId, RequestId, Timestamp, UserName};
 use strongroom_values::named;
+use uuid::Uuid;
 
-/// The link between a person and a computer.
-///
-/// For example, Ada signs in on 1 May while her laptop is offline, the report arrives on 3 May, and she signs in again
-/// on 9 May. Then `first` is 1 May, `rights_from` is 3 May, and `last` is 9 May.
+/// The assignments of one computer, including the ended ones, in the order in which they were made.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assignments(pub Vec<Assignment>);
+
+/// One person on one computer, as one source has named them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// The person, as the source names them.
+    /// The name that lists show.
     pub user: UserName,
-    /// The device, import or officer that made the assignment.
+    /// The person's other names in the same message, such as a SID and a UPN.
+    pub other_names: Vec<UserName>,
+    /// The account's SID, from the message or from the directory. Nobody with another SID is this person.
+    pub sid: Option<UserName>,
+    /// Who named the person.
     pub source: AssignedBy,
-    /// When the source first saw the user. For an import, this is the date of the row's key if the row has one, and
-    /// otherwise the time of the import.
+    /// When the cluster learnt of it.
     pub first: Timestamp,
-    /// When the source last saw the user.
+    /// The last sign that the person has the computer: a sign-in, an officer's word, or a new tie. A repeated row is none.
     pub last: Timestamp,
-    /// When the cluster learnt of the assignment, by the cluster's own clock. The assignment grants no key that was
-    /// already retired then, whatever a device's clock says.
-    pub rights_from: Timestamp,
-    /// When and why the assignment ended; `None` while it is current.
-    pub end: Option<(Timestamp, EndCause)>,
-    /// The source still names the user: no later report or import has left the user out. No
-    /// import clears this flag after an officer has removed the user.
-    pub is_still_named: bool,
+    /// The last sign-in on each of the latest days of use, the oldest first.
+    pub days: Vec<Timestamp>,
+    /// The keys that the person gets, or once got.
+    pub ties: Vec<Tie>,
+    /// The computer may have changed hands, so the ties give no key until the person signs in again.
+    pub is_resting: bool,
+    /// When and why it ended, together with all its ties; `None` while it is current.
+    pub end: Option<End>,
+    /// The import that ended it.
+    pub ended_by: Option<RequestId>,
 }
+
+/// The right of one account to one key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tie {
+    /// The key.
+    pub key: KeyId,
+    /// When the tie was made.
+    pub since: Timestamp,
+    /// The time of the newest evidence for it. A restore suspends the ties whose evidence is older.
+    pub confirmed_at: Timestamp,
+    /// The imports that have stated it.
+    pub imports: Imports,
+    /// When and why it ended before its assignment did.
+    pub end: Option<End>,
+}
+
+/// When and why an assignment or a tie ended.
+pub type End = (Timestamp, EndCause);
 
 /// The source of an assignment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AssignedBy {
     /// A report, an escrow or a check-in. `None` for a caller whose certificate was issued by hand.
     Device(Option<DeviceId>),
-    /// An import.
+    /// Imports.
     Import {
-        /// The last import that named or dropped the user. All rows of one file have the same id.
-        run: RequestId,
-        /// [`Assignment::last`] is the date of a key in the file, and not the time of the import.
-        is_dated: bool,
+        /// Those that have named the person.
+        imports: Imports,
+        /// The source's own ID for the computer, if the row has one.
+        object: Option<Uuid>,
     },
     /// An officer.
     Officer(Identity),
 }
 
-/// Why an assignment ended.
+/// The first and the latest import that have stated something. It is taken back once both are undone.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Imports(pub Vec<RequestId>);
+
+/// Why an assignment or a tie ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndCause {
-    /// The assignment expired: the user was not seen for a long time, and is not the primary user.
+    /// Sign-ins show that somebody else has the computer now.
     Lapsed,
-    /// The computer got a new system volume, as after a reinstallation.
+    /// The key's volume was replaced, or the key has moved to another computer.
     NewVolume,
-    /// A newer import named other users.
+    /// An import named other users.
     NewerImport,
     /// An officer removed the user from the computer.
     Removed,
@@ -65,9 +96,12 @@ pub enum EndCause {
     DeviceGone,
     /// The computer was retired.
     Retired,
-    /// The import was undone, or corrected by another. The assignment stays stored, because an approval rule that names
-    /// its user may still apply to the computer.
+    /// The imports that named the user were undone.
     Undone,
+    /// The account was disabled or deleted, or its name has gone to another account.
+    Left,
+    /// The computer was reported lost.
+    Lost,
 }
 
 named!(EndCause:
@@ -79,15 +113,9 @@ named!(EndCause:
     DeviceGone = "device-gone",
     Retired = "retired",
     Undone = "undone",
+    Left = "left",
+    Lost = "lost",
 );
-
-impl EndCause {
-    /// Whether the cause shows that the user no longer has the computer. A revoked device or a retirement, for example,
-    /// says nothing about the user.
-    pub(crate) fn is_about_user(self) -> bool {
-        matches!(self, Self::Lapsed | Self::NewVolume | Self::Removed | Self::Released)
-    }
-}
 
 impl AssignedBy {
     /// The device that made the assignment, if the cluster can tell it from other devices with the same name.
@@ -104,25 +132,98 @@ impl AssignedBy {
         }
     }
 
-    pub(crate) fn is_officer(&self) -> bool {
-        matches!(self, Self::Officer(_))
+    /// Whether sign-ins have made the assignment.
+    pub fn is_device(&self) -> bool {
+        matches!(self, Self::Device(_))
     }
 
     /// Whether an import has made the assignment.
     pub fn is_import(&self) -> bool {
         matches!(self, Self::Import { .. })
     }
+
+    /// Whether an officer has made the assignment.
+    pub fn is_officer(&self) -> bool {
+        matches!(self, Self::Officer(_))
+    }
+
+    /// Whether an import has made the assignment, from a row with this source's ID for the computer, or likewise without one.
+    pub fn is_object(&self, id: Option<Uuid>) -> bool {
+        matches!(self, Self::Import { object, .. } if *object == id)
+    }
+
+    /// Whether `import` is one of the imports that the assignment rests on.
+    pub fn has_import(&self, import: RequestId) -> bool {
+        matches!(self, Self::Import { imports, .. } if imports.0.contains(&import))
+    }
+}
+
+impl Imports {
+    /// Makes `import` the latest.
+    pub(crate) fn add(&mut self, import: RequestId) {
+        if !self.0.contains(&import) {
+            self.0.truncate(1);
+            self.0.push(import);
+        }
+    }
+
+    /// Removes `import`. Returns whether it was the last one.
+    pub(crate) fn undo(&mut self, import: RequestId) -> bool {
+        self.0.extract_if(.., |listed| *listed == import).count() > 0 && self.0.is_empty()
+    }
 }
 
 impl Assignment {
-    /// An assignment whose user was seen at `seen`.
-    pub fn new(user: UserName, source: AssignedBy, seen: Timestamp, rights_from: Timestamp) -> Self {
-        Self { user, source, first: seen, last: seen, rights_from, end: None, is_still_named: true }
+    /// An assignment without ties.
+    pub fn new(user: UserName, source: AssignedBy, at: Timestamp) -> Self {
+        Self {
+            user,
+            other_names: Vec::new(),
+            sid: None,
+            source,
+            first: at,
+            last: at,
+            days: Vec::new(),
+            ties: Vec::new(),
+            is_resting: false,
+            end: None,
+            ended_by: None,
+        }
     }
 
-    /// Since when the user has had the computer. For an import, the dates of the imported keys tell that.
-    pub(crate) fn held_since(&self) -> Timestamp {
-        if self.source.is_import() { self.first } else { self.rights_from }
+    /// The names that the source has given the person, the shown one last.
+    pub fn names(&self) -> impl Iterator<Item = &UserName> + Clone {
+        self.other_names.iter().chain([&self.user])
+    }
+
+    /// Whether the person has one of `names`.
+    pub fn is_called(&self, names: &[UserName]) -> bool {
+        self.names().any(|name| names.contains(name))
+    }
+
+    /// The tie to `key`, even if it has ended.
+    pub fn tie(&self, key: KeyId) -> Option<&Tie> {
+        self.ties.iter().find(|tie| tie.key == key)
+    }
+
+    /// The ties that have not ended.
+    pub fn live_ties(&self) -> impl Iterator<Item = &Tie> {
+        self.ties.iter().filter(|tie| self.end.or(tie.end).is_none())
+    }
+
+    /// When the oldest of those was made.
+    pub fn tied_since(&self) -> Option<Timestamp> {
+        self.live_ties().map(|tie| tie.since).min()
+    }
+
+    /// Whether it has a tie to `key` that has not ended.
+    pub fn holds(&self, key: KeyId) -> bool {
+        self.live_ties().any(|tie| tie.key == key)
+    }
+
+    /// Whether it is current, comes from an import, and waits for an officer to confirm it.
+    pub fn is_proposal(&self) -> bool {
+        self.end.is_none() && self.source.is_import() && self.live_ties().next().is_none()
     }
 
     /// When an officer removed the user or released the name.
@@ -132,53 +233,29 @@ impl Assignment {
             .map(|(at, _)| at)
     }
 
-    /// When the assignment ended, if an import, an undo or a reactivation of the computer may bring it back.
-    pub(crate) fn reversible_end(&self) -> Option<Timestamp> {
-        let (at, cause) = self.end?;
-        matches!(cause, EndCause::NewerImport | EndCause::Retired | EndCause::Undone).then_some(at)
-    }
-
-    /// Whether an officer ended the assignment, and its source still names the user.
-    pub(crate) fn is_blocked_by_officer(&self) -> bool {
-        self.is_still_named && self.ended_by_officer().is_some()
-    }
-
-    /// Whether an officer has ended this assignment, and `source` may therefore not assign the user again.
-    ///
-    /// A device may reassign a removed user whom an import had assigned, and the reverse. Neither may do so if an
-    /// officer had made the assignment, or has released the name.
-    pub(crate) fn blocks_reassignment(&self, source: &AssignedBy) -> bool {
-        let blocks_every_source = matches!(self.source, AssignedBy::Officer(_))
-            || matches!(self.end, Some((_, EndCause::Released)));
-        self.is_blocked_by_officer() && (blocks_every_source || self.source.is_import() == source.is_import())
-    }
-
-    /// Whether an officer has removed the user, and has not assigned them again.
-    pub(crate) fn is_removed(&self) -> bool {
-        self.is_still_named && matches!(self.end, Some((_, EndCause::Removed)))
-    }
-
-    /// Whether an import made the assignment, and later imports no longer continue it.
-    pub fn is_replaced(&self) -> bool {
-        self.source.is_import() && !self.is_still_named
-    }
-
-    /// Whether it has ended because its import was undone.
+    /// Whether it has ended because its imports were undone.
     pub fn is_undone(&self) -> bool {
         matches!(self.end, Some((_, EndCause::Undone)))
     }
+}
 
-    /// Whether an import has made it, from a row with the date of a key.
-    pub fn is_dated(&self) -> bool {
-        matches!(self.source, AssignedBy::Import { is_dated: true, .. })
+impl Tie {
+    /// A tie that is made at the time `at`, on evidence of that time.
+    pub fn new(key: KeyId, at: Timestamp) -> Self {
+        Self { key, since: at, confirmed_at: at, imports: Imports::default(), end: None }
     }
+}
 
-    /// Whether [`Assignment::first`] is the date of an imported key. A later row without a date does not change that.
-    pub(crate) fn starts_at_key_date(&self) -> bool {
-        self.is_dated() || (self.source.is_import() && self.first < self.rights_from)
+impl Deref for Assignments {
+    type Target = Vec<Assignment>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
     }
+}
 
-    pub(crate) fn extend_to(&mut self, seen: Timestamp) {
-        (self.first, self.last) = (self.first.min(seen), self.last.max(seen));
+impl DerefMut for Assignments {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
     }
 }

@@ -201,7 +201,7 @@ mod tests {
             (Denial::NeedsUser(role), DenialCause::User),
             (Denial::NoUserNamed(role), DenialCause::User),
             (Denial::WrongUser(role), DenialCause::User),
-            (Denial::NotTheirs(role, Reason::Locked), DenialCause::User),
+            (Denial::NotTheirs(role, Reason::OtherKey), DenialCause::User),
             (Denial::NotInGroups, DenialCause::Scope),
             (Denial::AlsoOutsideGroups, DenialCause::Scope),
             (Denial::NoUsers, DenialCause::NoUsers),

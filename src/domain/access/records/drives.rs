@@ -1,8 +1,7 @@
-//! The system volume of a computer, and the *closed* keys of its earlier disks, which later users do not get.
-//! `access::updates::agent::system_volume` explains how a new disk is detected.
+//! The drives of a computer, and what its last report said about the system volume.
 
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_values::ids::{KeyId, VolumeId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::words::VolumeKind;
 
@@ -24,21 +23,6 @@ pub struct SystemVolume {
     pub keys: Vec<KeyId>,
     /// No key of the computer has been escrowed since `keys` were compared with the escrowed keys.
     pub is_checked: bool,
-    /// When the volume's keys changed, if that may have been either a rotation or a reinstallation. The next report
-    /// with a user decides: a new user means a reinstallation.
-    pub doubted_since: Option<Timestamp>,
-}
-
-/// A key that has left the computer without a rotation, for example with a replaced disk.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClosedKey {
-    /// The key.
-    pub key_id: KeyId,
-    /// Assignments that begin at this time or later do not grant the key.
-    pub at: Timestamp,
-    /// The key is closed only because of the users and dates in imports, so this entry is recomputed when an import is
-    /// corrected.
-    pub by_import: bool,
 }
 
 /// The system volume in a report; the first one if there are several.

@@ -3,9 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, MachineId, Role, Timestamp};
-use uuid::Uuid;
 
-use super::listings::{DEVICES_OF_KEY_MAX, Stated};
 use super::usage::WaitingTime;
 use crate::keys::KeyRecord;
 use crate::state::keyed::KeyedRow;
@@ -18,7 +16,7 @@ pub(crate) const KEPT_PATTERNS_MAX: usize = 16;
 /// them.
 pub(crate) const FORMER_MACHINES_MAX: usize = 32;
 
-/// The past of a key that has moved, was taken out of use, or arrived before its user.
+/// The past of a key that has moved, or was taken out of use.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyPast {
@@ -28,29 +26,9 @@ pub struct KeyPast {
     pub patterns: Vec<String>,
     /// Its computer was reported lost at that time.
     pub was_lost: bool,
-    /// When the key was imported for a user whose assignment had to wait for approval. The key may be the new owner's,
-    /// so those who had the computer at that time do not get it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub user_waits_since: Option<Timestamp>,
     /// How the key reached its computer, if its imported row had only a source id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<Joined>,
-    /// Set if an import has shown that the key belongs to another computer with the same name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub namesake: Option<Namesake>,
-    /// The Entra devices that imports have listed for the key.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub devices: Vec<Stated<Uuid>>,
-}
-
-/// The real computer of a key that is stored under another computer with the same name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Namesake {
-    /// The source id of the real computer.
-    pub source: MachineId,
-    /// Users of the other computer who were first named at or after this time do not get the key; 0 for all users.
-    pub since: Timestamp,
 }
 
 /// The move of a key that was stored under a source id to the computer that has that id.
@@ -94,10 +72,6 @@ impl KeyPast {
         }
         add(&mut self.machines, &other.machines, FORMER_MACHINES_MAX);
         add(&mut self.patterns, &other.patterns, KEPT_PATTERNS_MAX);
-        add(&mut self.devices, &other.devices, DEVICES_OF_KEY_MAX);
         self.was_lost |= other.was_lost;
-        self.user_waits_since = self.user_waits_since.max(other.user_waits_since);
-        self.namesake =
-            self.namesake.iter().chain(&other.namesake).min_by_key(|namesake| namesake.since).cloned();
     }
 }

@@ -1,14 +1,13 @@
-//! [`MachineAccess`], the main row of a computer. The type is released and cannot change, so the fields that were added
-//! later are in [`Usage`](super::usage::Usage).
+//! [`MachineAccess`], the main row of a computer. [`Usage`](super::usage::Usage) has the fields that few computers need.
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{DeviceId, KeyId, MachineId, Timestamp};
 use strongroom_values::words::TpmState;
+use uuid::Uuid;
 
-use super::assignments::Assignment;
+use super::assignments::{Assignment, Assignments, Imports};
 use super::devices::KnownDevice;
-use super::drives::{ClosedKey, SystemVolume};
-use super::imports::ImportStatement;
+use super::drives::SystemVolume;
 use super::life::MachineLife;
 use crate::state::rows::row;
 
@@ -23,23 +22,22 @@ pub(crate) const SOURCE_IDS_MAX: usize = FORMER_IDS_MAX / 2;
 pub struct MachineAccess {
     /// The computer.
     pub machine: MachineId,
-    /// Its assignments, including the ended ones, in the order in which they were made.
-    pub assignments: Vec<Assignment>,
+    /// Its users, and their ties to its keys.
+    pub assignments: Assignments,
     /// The devices that have contacted the cluster under its name, the most recent caller last. A caller whose
     /// certificate was issued by hand is not listed.
     pub devices: Vec<KnownDevice>,
     /// Keys that were salvaged, or escrowed by a device that was not authoritative. They may belong to another disk, so
-    /// they go only to the users of a device that has proved them.
+    /// they verify no device.
     pub withheld: Vec<KeyId>,
     /// The sender of the stored compliance report, and when the users in its reports were last recorded.
     pub reporter: Option<(Option<DeviceId>, Timestamp)>,
     /// The system volume, as last reported.
     pub system_volume: Option<SystemVolume>,
-    /// When the computer last got a new system volume, as by a reinstallation; 0 if that is not known to have happened.
-    pub new_volume_at: Timestamp,
-    /// Keys that have left the computer without a rotation. An assignment that began after a key was closed does not
-    /// grant that key.
-    pub closed_keys: Vec<ClosedKey>,
+    /// For each imported key, the ID that its source has for the computer.
+    pub object_keys: Vec<(KeyId, Uuid)>,
+    /// Keys that have left the computer without a rotation, for example with a replaced disk.
+    pub closed_keys: Vec<KeyId>,
     /// The names that devices and imports have given it, the newest last.
     pub names: Vec<String>,
     /// The names that devices have given it while they were not authoritative. Only approval rules use them.
@@ -52,8 +50,8 @@ pub struct MachineAccess {
     pub former_ids: Vec<MachineId>,
     /// The computer that is being merged into this one. If that one is lost or requires approval, so does this one.
     pub absorbing: Option<MachineId>,
-    /// What imports have said about it, the oldest first.
-    pub imports: Vec<ImportStatement>,
+    /// The imports that have named it. [`UNRECORDED`](crate::keys::sources::UNRECORDED) stands for whatever knew it before.
+    pub imports: Imports,
     /// Imported keys whose secrets an authoritative device has sent.
     pub confirmed: Vec<KeyId>,
     /// Keys whose secrets are in use on another computer too.
@@ -75,12 +73,12 @@ impl MachineAccess {
     pub fn none(machine: MachineId) -> Self {
         Self {
             machine,
-            assignments: Vec::new(),
+            assignments: Assignments::default(),
             devices: Vec::new(),
             withheld: Vec::new(),
             reporter: None,
             system_volume: None,
-            new_volume_at: Timestamp(0),
+            object_keys: Vec::new(),
             closed_keys: Vec::new(),
             names: Vec::new(),
             claimed_names: Vec::new(),
@@ -88,7 +86,7 @@ impl MachineAccess {
             earlier_namesakes: 0,
             former_ids: Vec::new(),
             absorbing: None,
-            imports: Vec::new(),
+            imports: Imports::default(),
             confirmed: Vec::new(),
             shared: Vec::new(),
             used_again: Vec::new(),
@@ -97,6 +95,11 @@ impl MachineAccess {
             unit: String::new(),
             former_units: Vec::new(),
         }
+    }
+
+    /// The IDs that sources have for the computer of `key`.
+    pub(crate) fn objects_of(&self, key: KeyId) -> impl Iterator<Item = Uuid> {
+        self.object_keys.iter().filter(move |(own, _)| *own == key).map(|(_, object)| *object)
     }
 
     /// The assignments that have not ended.

@@ -1,30 +1,16 @@
 //! Whether an import is undone, and the *lost undos*: those that a restore has lost and a salvage has found.
 //!
-//! A lost undo is stored as a mark on its import. Until the undo is repeated, the facts that only such imports support
-//! *await* it, and give nobody a key.
+//! A lost undo is stored as a mark on its import.
 
 use std::collections::BTreeSet;
 
 use strongroom_values::ids::{MachineId, RequestId, Timestamp};
 
 use super::usage::Usage;
-use super::witnesses::SupportingImports;
 use crate::keys::sources::{ImportLog, KeySources};
 use crate::state::decision::Decision;
 use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, State, StateError};
-
-impl SupportingImports {
-    /// Whether at least one supporting import is left, and each of them has a lost undo.
-    pub(crate) fn await_undo(&self, rows: &dyn Rows) -> Result<bool, StateError> {
-        for import in self.all() {
-            if lost_undo(rows, *import)?.is_none() {
-                return Ok(false);
-            }
-        }
-        Ok(!self.all().is_empty())
-    }
-}
 
 /// Whether the import that gave `machine` its OU has a lost undo. If so, no help desk gets a key through that OU until
 /// the OU is imported again.
@@ -32,11 +18,12 @@ impl SupportingImports {
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn unit_awaits_undo(rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
-    if !has_any_lost_undo(rows)? {
+    // Most clusters have never lost an undo, which saves reading the computer.
+    if Decision::read(rows, &key_of_any_lost_undo())?.is_none() {
         return Ok(false);
     }
-    SupportingImports::of(Usage::read(rows, &machine.row_key())?.and_then(|usage| usage.unit_import))
-        .await_undo(rows)
+    let import = Usage::read(rows, &machine.row_key())?.and_then(|usage| usage.unit_import);
+    Ok(import.map(|import| lost_undo(rows, import)).transpose()?.flatten().is_some())
 }
 
 /// Whether `import` is still in effect. A lost undo does not count here.
@@ -56,11 +43,6 @@ pub(crate) fn undone_among<'a>(
     Ok(undone)
 }
 
-/// Whether the cluster has ever lost an undo. Most have not, which saves a look at each import.
-pub(crate) fn has_any_lost_undo(rows: &dyn Rows) -> Result<bool, StateError> {
-    Ok(Decision::read(rows, &key_of_any_lost_undo())?.is_some())
-}
-
 /// `sources` without the claims of imports that have a lost undo.
 pub(crate) fn after_lost_undos(rows: &dyn Rows, mut sources: KeySources) -> Result<KeySources, StateError> {
     for claim in std::mem::take(&mut sources.claims) {
@@ -72,7 +54,7 @@ pub(crate) fn after_lost_undos(rows: &dyn Rows, mut sources: KeySources) -> Resu
 }
 
 /// When `import` was undone, if a restore has lost that undo.
-pub(crate) fn lost_undo(rows: &dyn Rows, import: RequestId) -> Result<Option<Timestamp>, StateError> {
+pub fn lost_undo(rows: &dyn Rows, import: RequestId) -> Result<Option<Timestamp>, StateError> {
     Ok(Decision::read(rows, &key_of_lost_undo(import))?.map(|decision| decision.at))
 }
 

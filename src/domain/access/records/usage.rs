@@ -1,24 +1,15 @@
-//! How a computer is used: what each of its devices has seen, and what imports have concluded. These are the added
-//! fields of [`MachineAccess`](crate::access::MachineAccess).
+//! The second row of a computer: what each of its devices has seen, and what imports have concluded.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
+use strongroom_values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp, VolumeId};
 use strongroom_values::typed::lower;
 
 use super::assignments::EndCause;
-use super::imports::Repetitions;
 use super::listings::{Listing, Stated};
-use super::lost_users::LostUser;
-use super::renames::Renames;
 use crate::state::Table;
 use crate::state::keyed::KeyedRow;
-
-/// Most people of one device. The person with the oldest last sign-in is forgotten first, but never the primary user.
-pub const PEOPLE_MAX: usize = 256;
-/// Most names under which a Windows agent reports one user: the SID, the UPN and the account name.
-pub(crate) const ACCOUNT_NAMES_MAX: usize = 3;
 
 /// The second row of a computer. A computer that only imports have named may have none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,20 +21,11 @@ pub struct Usage {
     pub installations: Vec<Installation>,
     /// The keys of the drives that were locked when they were last reported.
     pub locked: Vec<LockedKey>,
-    /// For each user whom an officer has assigned, the devices that the assignment covers.
-    pub orders: Vec<OfficerAssignment>,
     /// The serial number that imports know, if a device has reported another since, as after a mainboard replacement.
     pub listed_serial: Option<MachineId>,
-    /// Since when sign-ins are recorded day by day, if the computer is older than that; otherwise 0. Before that time, the
-    /// sign-ins of a removed person left no trace.
-    pub observed_since: Timestamp,
     /// The approval patterns that matched users whom the computer has since forgotten.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_users: Vec<FormerUser>,
-    /// The users whose assignments an import would have ended, had that been approved. They do not get the keys that
-    /// were imported during the wait.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub waiting_ends: BTreeMap<UserName, WaitingTime>,
     /// The approval patterns that match the names or OUs that imports have given the computer. They apply to the keys
     /// that were imported in that period, even if the name itself still awaits approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -58,18 +40,9 @@ pub struct Usage {
     /// The Entra devices that imports have listed under the computer's name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listings: Vec<Stated<Listing>>,
-    /// The users that are known only from a salvage.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lost_users: Vec<LostUser>,
     /// The start of the last retirement that an import caused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retired_by_import_at: Option<Timestamp>,
-    /// The imports whose statements were dropped as repetitions.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub repetitions: Vec<Repetitions>,
-    /// The computer's lost renames and guesses.
-    #[serde(default, skip_serializing_if = "Renames::is_empty")]
-    pub renames: Renames,
 }
 
 /// The period in which one or more imports await approval.
@@ -116,28 +89,6 @@ pub struct Installation {
     pub name: String,
     /// The serial number that the device has reported.
     pub serial: Option<MachineId>,
-    /// The device reports its users day by day, and not only with each new key.
-    pub counts_days: bool,
-    /// When the installation had been used on enough days (`SETTLED_DAYS`) for its sign-ins to overrule an import.
-    pub settled_at: Option<Timestamp>,
-    /// The people who have signed in.
-    pub accounts: Vec<Account>,
-}
-
-/// One person on one device. Each of the names has an assignment of its own, so that any of them finds the person.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Account {
-    /// The SID and the UPN, if known, followed by the name that lists show.
-    pub names: Vec<UserName>,
-    /// The time of the last sign-in.
-    pub last: Timestamp,
-    /// The most recent days with a sign-in, as days since 1970, in ascending order.
-    pub days: Vec<u64>,
-    /// The drives that were locked at every sign-in of this person; `None` until a report has named the person.
-    pub never_opened: Option<Vec<VolumeId>>,
-    /// Only an importer has named the person, together with a single key.
-    pub is_from_importer: bool,
 }
 
 /// The key of a locked drive.
@@ -150,16 +101,6 @@ pub struct LockedKey {
     pub volume: VolumeId,
     /// The first report that showed the drive as locked since it was last open.
     pub since: Timestamp,
-}
-
-/// The devices for which an officer has assigned a user. The user gets their keys, even if the devices are unverified.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct OfficerAssignment {
-    /// The user.
-    pub user: UserName,
-    /// The devices.
-    pub devices: Vec<DeviceId>,
 }
 
 impl KeyedRow for Usage {
@@ -176,19 +117,13 @@ impl Usage {
             machine,
             installations: Vec::new(),
             locked: Vec::new(),
-            orders: Vec::new(),
             listed_serial: None,
-            observed_since: Timestamp(0),
             former_users: Vec::new(),
-            waiting_ends: BTreeMap::new(),
             imported_needs: None,
             source_imports: BTreeMap::new(),
             unit_import: None,
             listings: Vec::new(),
-            lost_users: Vec::new(),
             retired_by_import_at: None,
-            repetitions: Vec::new(),
-            renames: Renames::default(),
         }
     }
 
@@ -216,58 +151,14 @@ impl Usage {
         self.locked.iter().find(|locked| locked.key_id == key)
     }
 
-    pub(crate) fn officer_assignment_of(&self, user: &UserName) -> Option<&OfficerAssignment> {
-        self.orders.iter().find(|order| order.user == *user)
-    }
-
-    /// Whether undoing `import` changes this row. That is possible even if the import's statement was dropped as a
-    /// repetition.
+    /// Whether undoing `import` changes this row.
     pub fn rests_on(&self, import: RequestId) -> bool {
         self.supporting_imports().any(|supporter| supporter == import)
     }
 
-    /// The imports that support the computer's OU, source ids and guesses.
+    /// The imports that support the computer's OU and source ids.
     pub(crate) fn supporting_imports(&self) -> impl Iterator<Item = RequestId> {
-        let of_guesses =
-            self.renames.guesses.iter().flat_map(|guess| [guess.placed_by.all(), guess.said_by.all()]);
-        self.source_imports.values().flatten().chain(of_guesses.flatten()).chain(&self.unit_import).copied()
-    }
-
-    /// Whether any of `names` occurs in this row.
-    pub fn mentions(&self, names: &[UserName]) -> bool {
-        let accounts = self
-            .installations
-            .iter()
-            .flat_map(|installation| &installation.accounts)
-            .flat_map(|account| &account.names);
-        let ordered = self.orders.iter().map(|order| &order.user);
-        accounts.chain(ordered).chain(self.waiting_ends.keys()).any(|user| names.contains(user))
-            || self.lost_users.iter().any(|lost| lost.is_called(names))
-            || self
-                .repetitions
-                .iter()
-                .flat_map(|repeated| &repeated.statement.users)
-                .any(|user| names.contains(user))
-    }
-}
-
-impl Installation {
-    pub(crate) fn account_of(&self, user: &UserName) -> Option<&Account> {
-        self.accounts.iter().find(|account| account.names.contains(user))
-    }
-}
-
-impl Account {
-    pub(crate) fn sid(&self) -> Option<&UserName> {
-        self.names.iter().find(|name| name.is_sid())
-    }
-
-    /// Whether `names` belong to this account. If both sides have a SID, only the SIDs are compared.
-    pub(crate) fn is_called(&self, names: &[UserName]) -> bool {
-        match (self.sid(), names.iter().find(|name| name.is_sid())) {
-            (Some(sid), Some(other_sid)) => sid == other_sid,
-            _ => self.names.iter().any(|name| names.contains(name)),
-        }
+        self.source_imports.values().flatten().chain(&self.unit_import).copied()
     }
 }
 

@@ -3,18 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp};
+use strongroom_values::ids::{DeviceId, KeyId, RequestId, Role, Timestamp};
 
 use crate::access::computer::Computer;
 use crate::access::records::devices::{WITHHELD_MAX, remember_key};
-use crate::access::records::drives::ClosedKey;
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Usage;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
 use crate::state::{Rows, RowsExt as _, StateError};
 
-/// Most archived keys that are read for a computer's first report, or for a change of owner in an import.
-pub(super) const ARCHIVED_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;
 /// Most replaced keys that are remembered as being in use again. The oldest is forgotten first.
 const USED_AGAIN_MAX: usize = 64;
 
@@ -31,37 +28,31 @@ impl Usage {
     fn rename_key(&mut self, old: KeyId, new: KeyId) {
         let learnt = self.installations.iter_mut().flat_map(|installation| &mut installation.learnt);
         let locked = self.locked.iter_mut().map(|locked| &mut locked.key_id);
-        let doubted = self.renames.accepted.iter_mut().chain(&mut self.renames.unreviewed);
-        learnt.chain(locked).chain(doubted).filter(|key| **key == old).for_each(|key| *key = new);
+        learnt.chain(locked).filter(|key| **key == old).for_each(|key| *key = new);
     }
 }
 
 impl MachineAccess {
     /// Reopens `key`, because an authoritative device still has it.
     pub(crate) fn reopen(&mut self, key: KeyId) {
-        self.closed_keys.retain(|closed| closed.key_id != key);
+        self.closed_keys.retain(|closed| *closed != key);
     }
 
-    /// Closes a key that has left the computer. Assignments that begin at the time `at` or later do not grant it.
-    pub(crate) fn close(&mut self, key_id: KeyId, at: Timestamp) {
-        self.add_closed_key(ClosedKey { key_id, at, by_import: false });
-    }
-
-    pub(super) fn add_closed_key(&mut self, new: ClosedKey) {
-        match self.closed_keys.iter_mut().find(|old| old.key_id == new.key_id) {
-            Some(old) => (old.at, old.by_import) = (old.at.min(new.at), old.by_import && new.by_import),
-            None => self.closed_keys.push(new),
-        }
+    /// Closes a key that has left the computer, which ends its ties.
+    pub(crate) fn close(&mut self, key: KeyId, now: Timestamp) {
+        self.reopen(key);
+        self.closed_keys.push(key);
+        self.assignments.end_key(key, (now, None), |_| true);
     }
 
     /// If more than [`KEYS_PER_MACHINE_MAX`] keys are closed, forgets those that have moved to another computer or are
-    /// archived. Later owners still do not get an archived key.
+    /// archived.
     pub(crate) fn bound_closed_keys(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         if self.closed_keys.len() > KEYS_PER_MACHINE_MAX {
             let index: Vec<MachineKey> =
                 rows.rows(&MachineKey::prefix(&self.machine), None, KEYS_PER_MACHINE_MAX)?;
             let mut listed: BTreeSet<KeyId> = index.iter().map(|row| row.key_id).collect();
-            self.closed_keys.retain(|closed| listed.remove(&closed.key_id));
+            self.closed_keys.retain(|closed| listed.remove(closed));
         }
         Ok(())
     }
@@ -73,7 +64,7 @@ impl MachineAccess {
         }
     }
 
-    /// Withholds `keys` from everybody except the users of the devices that have proved them.
+    /// Marks `keys` as not known to be this computer's.
     pub(crate) fn withhold(&mut self, keys: &[KeyId]) {
         self.withheld.retain(|key| !keys.contains(key));
         self.withheld.extend(keys);
@@ -106,14 +97,17 @@ impl MachineAccess {
     pub(crate) fn rename_key(&mut self, old: KeyId, new: KeyId) {
         let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
         let listed = proofs.chain([&mut self.withheld, &mut self.confirmed, &mut self.shared]).flatten();
-        let closed = self.closed_keys.iter_mut().map(|closed| &mut closed.key_id);
+        let closed = self.closed_keys.iter_mut().chain(self.object_keys.iter_mut().map(|(key, _)| key));
+        self.assignments.rename_key(old, new);
         let used = self.used_again.iter_mut().map(|(key, _)| key);
         listed.chain(closed).chain(used).filter(|key| **key == old).for_each(|key| *key = new);
     }
 
-    /// Forgets the proofs of a key that moves to another computer, because its ID may come back with a different
+    /// Ends the ties and forgets the proofs of a key that moves to another computer, because its ID may come back with a different
     /// secret. The key stays withheld or closed, in case the move is undone.
-    pub(crate) fn forget_proofs_of(&mut self, key: KeyId) {
+    pub(crate) fn note_key_gone(&mut self, key: KeyId, (now, import): (Timestamp, Option<RequestId>)) {
+        self.assignments.end_key(key, (now, import), |_| true);
+        self.object_keys.retain(|(own, _)| *own != key);
         let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
         proofs
             .chain([&mut self.confirmed, &mut self.shared])
@@ -126,8 +120,8 @@ impl MachineAccess {
         if other.withheld.contains(&key) {
             self.withhold(&[key]);
         }
-        if let Some(closed) = other.closed_keys.iter().find(|closed| closed.key_id == key) {
-            self.add_closed_key(closed.clone());
+        if other.closed_keys.contains(&key) {
+            self.closed_keys.push(key);
         }
     }
 

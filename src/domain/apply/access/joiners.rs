@@ -1,17 +1,16 @@
-//! Handles imported accounts of people who join the company. A joiner may take the former name of a [renamed
-//! user](crate::access::people::renames), and a rehire ends the [release](crate::access::records::releases) of their names.
+//! Passes a user name on to a new account: the former name of a [renamed user](crate::access::people::renames), or the name
+//! of an account that was deleted.
 
+use crate::access::records::departures;
 use strongroom_values::ids::{Timestamp, UserName};
 
 use super::{edit_id, invitations, people};
 use crate::access::people::accounts::ImportedAccount;
-use crate::access::people::leavers::{Disabled, FormerHolder};
+use crate::access::people::leavers::Disabled;
 use crate::access::people::{Person, UserNames};
-use crate::access::records::releases::{self, NameDigest};
 use crate::apply::control::names::may_link;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX};
 use crate::machines::UserMachine;
-use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// If a new `account` has names that are former names of other people, takes the names from those people and adds the
@@ -21,17 +20,31 @@ pub(super) fn free_former_names(
     account: &ImportedAccount,
     changed: &mut Vec<Vec<UserName>>,
 ) -> Result<bool, ApplyError> {
-    let Some(sid) = account.sid().filter(|_| !account.status.has_ended()) else { return Ok(true) };
+    let Some(sid) = account.sid() else { return Ok(true) };
     // If the SID is already known, the row may be correcting a wrong link. Only an officer can then tell who owns the
     // computers that are assigned under the name.
-    if Person::named(context.state, sid)?.is_some() {
+    if !account.status.has_ended() && Person::named(context.state, sid)?.is_some() {
         return Ok(true);
     }
     for name in &account.names {
         let holder =
             Person::named(context.state, name)?.filter(|person| person.has_other_sid(&account.names));
         let Some(holder) = holder else { continue };
-        let Some((current_name, until)) = holder.replacement_of(name) else { continue };
+        if account.status.has_ended() {
+            // A joiner is not linked to a name that nobody has released, but may have been assigned under it. A row that only
+            // repeats a former holder's departure must not end the present holder's ties every night.
+            if departures::left_at(context.state, [sid])?.is_none()
+                || is_contested(context.state, name, &holder)?
+            {
+                departures::note_left(context.state, &[name.clone(), sid.clone()], context.at)?;
+            }
+            continue;
+        }
+        let Some((current_name, until)) = holder.replacement_of(name) else {
+            // The account that had the name is gone, or this row is wrong. Either way, its ties must not go with the name.
+            departures::note_left(context.state, std::slice::from_ref(name), context.at)?;
+            continue;
+        };
         let machines = machines_under(context.state, name)?;
         // Skip a name with too many computers for one command. Also skip a leaver's former name, which must keep
         // blocking the leaver's staff profile.
@@ -44,15 +57,25 @@ pub(super) fn free_former_names(
             return Ok(false);
         }
         for row in machines {
-            edit_id(context, &row.machine, |computer| computer.rename_user(&row.user, current_name, until))?;
+            edit_id(context, &row.machine, |computer| {
+                computer.assignments.rename_user(&row.user, current_name, until)
+            })?;
         }
         let freed = std::slice::from_ref(name);
         invitations::end_self_service(context, freed)?;
-        releases::note_freed(context.state, freed, context.at);
+        departures::note_freed(context.state, freed, context.at);
         people::remove_names(context, holder.clone(), freed, Some(current_name.clone()))?;
         changed.push(renamed.names.into_iter().map(|entry| entry.name).collect());
     }
     Ok(true)
+}
+
+/// Whether an import has shown `name` with another SID than that of its `holder`, and no officer has released it since.
+fn is_contested(rows: &dyn Rows, name: &UserName, holder: &Person) -> Result<bool, StateError> {
+    let sids = holder.names.iter().map(|entry| &entry.name).filter(|name| name.is_sid());
+    let Some(at) = departures::left_at(rows, [name])? else { return Ok(false) };
+    Ok(Some(at) > departures::left_at(rows, sids)?
+        && departures::freed_after(rows, name, Timestamp(at.0.saturating_sub(1)))?.is_none())
 }
 
 /// The computers that are assigned under the former `name`, including its forms with the other names of its domain.
@@ -65,37 +88,4 @@ fn machines_under(rows: &dyn Rows, name: &UserName) -> Result<Vec<UserMachine>, 
         }
     }
     Ok(machines)
-}
-
-/// The time of the release that `account` ends by being enabled again. An account that was never disabled ends no
-/// release, because an officer may release a leaver's name before the directory disables the account.
-pub(super) fn release_to_end(
-    rows: &dyn Rows,
-    account: &ImportedAccount,
-) -> Result<Option<Timestamp>, StateError> {
-    let is_enabled = account.status.is_disabled == Some(false) && !account.status.has_ended();
-    let Some(sid) = account.sid().filter(|_| is_enabled) else { return Ok(None) };
-    let Some(released_at) = releases::released_at(rows, sid)? else { return Ok(None) };
-    let former_holder = FormerHolder::read(rows, &FormerHolder::digest_of_user(sid).row_key())?;
-    let was_disabled = former_holder.map(|holder| holder.until) > NameDigest::of(sid).rehired_at(rows)?
-        || Disabled::of_names(rows, [sid])?.is_some();
-    Ok(was_disabled.then_some(released_at))
-}
-
-/// Ends the release made at `released_at` for the names that `account` holds again. Returns whether it has ended.
-pub(super) fn end_release(
-    context: &mut ApplyContext<'_>,
-    account: &ImportedAccount,
-    released_at: Timestamp,
-) -> Result<bool, StateError> {
-    let Some(sid) = account.sid() else { return Ok(false) };
-    if Person::named(context.state, sid)?.is_none() || Disabled::of_names(context.state, [sid])?.is_some() {
-        return Ok(false);
-    }
-    for name in UserNames::in_force(context.state, sid)?.current().map(NameDigest::of) {
-        if name.released_at(context.state)? == Some(released_at) {
-            name.note_rehired(context.state, context.at);
-        }
-    }
-    Ok(true)
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::access::records::departures;
 use strongroom_values::ids::{Role, UserName, person_of};
 use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
 use strongroom_values::refusal::Refusal;
@@ -50,7 +51,6 @@ pub(crate) fn import(
             outcomes.push(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
             continue;
         }
-        let release = joiners::release_to_end(context.state, account)?;
         let mut outcome = link(context, account, &mut linked)?;
         let (mut has_freed_names, mut refused) = (false, None);
         for (name, person) in account.affected_people(context.state)? {
@@ -81,14 +81,6 @@ pub(crate) fn import(
         }
         if has_freed_names {
             outcome = link(context, account, &mut linked)?;
-        }
-        if let Some(released_at) = release
-            && joiners::end_release(context, account, released_at)?
-            && outcome == ImportOutcome::KnownBefore
-        {
-            // Nothing else has changed, so no other audit record would show that the release has ended.
-            linked.push(account.names.clone());
-            outcome = ImportOutcome::Noted;
         }
         outcomes.push(refused.unwrap_or(outcome));
     }
@@ -224,9 +216,13 @@ pub(crate) fn set_disabled(
     mark: Option<Disabled>,
 ) -> Result<BTreeSet<String>, StateError> {
     let is_enabled = mark.is_none();
+    let names = Vec::from_iter(person.names.iter().map(|entry| entry.name.clone()));
+    // Enabling an account ends the ties that were made while it was disabled. Former names may be somebody else's by now.
+    let current = person.names.iter().filter(|entry| entry.until.is_none()).map(|entry| entry.name.clone());
+    departures::note_left(context.state, &Vec::from_iter(current), context.at)?;
     store_mark(context.state, person, mark);
     context.audit(AuditEvent::AccountSwitched { name: name.clone(), is_enabled });
-    stopped_staff(context, &Vec::from_iter(person.names.iter().map(|entry| entry.name.clone())))
+    stopped_staff(context, &names)
 }
 
 fn store_mark(state: &mut dyn State, person: &Person, mark: Option<Disabled>) {

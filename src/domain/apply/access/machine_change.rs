@@ -1,30 +1,32 @@
 //! An officer's changes to the users and devices of a computer. Each change is audited, unless it has no effect.
 
-use strongroom_values::ids::{DeviceId, MachineId, UserName};
+use crate::access::ties::account::Account;
+use crate::access::ties::drives::DriveKey;
+use crate::access::ties::suspension::Suspension;
+use strongroom_values::ids::{DeviceId, KeyId, MachineId, UserName};
 use strongroom_values::refusal::Refusal;
 
 use super::{AccessEdit, edit, enrolment};
-use crate::access::MachineAccess;
 use crate::access::changes::MachineChange;
 use crate::access::computer::Computer;
 use crate::access::credentials::enrolment::{DeviceRecord, devices_of};
-use crate::access::matching::mixed_records::is_in_doubt;
-use crate::access::names::{find_by_name, resolve};
 use crate::access::people::UserNames;
-use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
-use crate::access::records::devices::TrustLevel;
+use crate::access::records::assignments::{Assignment, EndCause};
+use crate::access::records::devices::{KnownDevice, TrustLevel};
 use crate::apply::compliance::others;
 use crate::apply::keys::copies;
-use crate::apply::machines::{freed_names, labels};
+use crate::apply::keys::rotation::reported_volumes;
+use crate::apply::machines::labels;
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
 use crate::machines::MachineRecord;
+use crate::machines::reported::VolumeReport;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
+use crate::state::{Row, Rows, RowsExt as _, StateExt as _};
 
 /// Most users that officers can assign to one computer. This leaves room for assignments from devices and imports.
 const OFFICER_ASSIGNMENTS_MAX: usize = 32;
@@ -38,10 +40,10 @@ pub(crate) fn apply(
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let machine = find_machine(context, id)?;
+    let machine = lookup::machine(context.state, id)?;
     let machine = || machine.ok_or_else(|| Refusal::unknown_machine(id));
     match change {
-        MachineChange::AddUser(user) => add_user(context, &machine()?, user, id)?,
+        MachineChange::AddUser(user) => add_user(context, &machine()?, user)?,
         MachineChange::RemoveUser(user) => remove_user(context, &machine()?, user)?,
         MachineChange::AcceptDevice(device) => {
             set_trust_level(context, &machine()?, *device, TrustLevel::Accepted)?
@@ -55,83 +57,116 @@ pub(crate) fn apply(
     requests::remember(context, Reply::AccessChanged)
 }
 
-/// The computer with the id `name`, or else the only computer with that name. This lets an officer use a name to say
-/// which of two computers is meant.
-fn find_machine(context: &ApplyContext<'_>, name: &MachineId) -> Result<Option<MachineRecord>, StateError> {
-    let by_id = lookup::machine(context.state, name)?;
-    if by_id.is_some() {
-        return Ok(by_id);
-    }
-    match find_by_name(context.state, name)?.as_slice() {
-        [only] => lookup::machine(context.state, only),
-        _ => Ok(None),
-    }
-}
-
-/// `typed_name` is the computer's name as the officer entered it, which may differ from `machine.id`.
+/// Ties `user` to the newest key of each drive.
 fn add_user(
     context: &mut ApplyContext<'_>,
     machine: &MachineRecord,
     user: &UserName,
-    typed_name: &MachineId,
 ) -> Result<(), ApplyError> {
-    let mut edit = AccessEdit::without_caller(context, machine)?;
-    let (access, at) = (&mut edit.access, context.at);
-    let is_assigned_by_officer =
-        |assignment: &Assignment| assignment.end.is_none() && assignment.source.is_officer();
-    if let Some(renamed) = access.rival_name(typed_name) {
-        return Err(Refusal::Conflict(format!(
-            "{typed_name} was renamed to {renamed}, but an unverified device still checks in as \
-             {typed_name}. Use the name {renamed}. If you mean that device, run `strongroom machine device \
-             accept {typed_name}` first"
-        ))
-        .into());
-    }
-    check_is_one_computer(context.state, access, typed_name)?;
-    access.usage.renames.use_label(typed_name, None);
-    let have_devices_changed = access.note_officer_assignment(user, typed_name);
-    if let Some(index) = access
-        .assignments
-        .iter()
-        .position(|assignment| is_assigned_by_officer(assignment) && assignment.user == *user)
-    {
-        // Renew the existing assignment if it now covers other devices, if it predates an officer's review of the
-        // record, or if the user name now belongs to a person with another SID.
-        let names = UserNames::in_force(context.state, user)?;
-        if have_devices_changed
-            || access.must_be_named_again(&access.assignments[index])
-            || access.sid_of(&access.assignments[index]).is_some_and(|sid| names.lack_sid(sid))
-        {
-            access.assignments[index].last = at;
-            edit.finish(context)?;
-            context.audit(AuditEvent::UserAdded { machine: machine.id.clone(), user: user.clone() });
-        }
-        return Ok(());
-    }
-    if access.life.retirement().is_some() || machine.id.is_stand_in() {
+    let (mut edit, account) =
+        (AccessEdit::without_caller(context, machine)?, Account::named(context.state, user)?);
+    let (access, id) = (&mut edit.access, &machine.id);
+    if access.life.retirement().is_some() || id.is_stand_in() {
         let why = format!(
-            "{0} is retired or merged. Return it to service with `strongroom machine reactivate {0}`, or \
-             move its keys to another computer",
-            machine.id
+            "{id} is retired or merged. Return it to service with `strongroom machine reactivate {id}`, or \
+             move its keys to another computer"
         );
         return Err(Refusal::Conflict(why).into());
     }
-    if access.assignments.iter().filter(|assignment| is_assigned_by_officer(assignment)).count()
+    if access.current().filter(|other| other.source.is_officer() && !account.is(other)).count()
         >= OFFICER_ASSIGNMENTS_MAX
     {
-        let why = format!(
-            "{} already has {OFFICER_ASSIGNMENTS_MAX} manually assigned users, which is the limit",
-            machine.id
-        );
+        let why =
+            format!("{id} already has {OFFICER_ASSIGNMENTS_MAX} manually assigned users, which is the limit");
         return Err(Refusal::Conflict(why + ": remove one with `strongroom machine user remove`").into());
     }
-    // Assigning the user overrides an earlier removal.
-    let ended = access.assignments.iter_mut().filter(|old| old.user == *user && old.end.is_some());
-    ended.for_each(|old| old.is_still_named = false);
-    access.assignments.push(Assignment::new(user.clone(), AssignedBy::Officer(context.by().clone()), at, at));
+    let keys = keys_to_assign(context.state, (access, &reported_volumes(context, machine)?), &account)?;
+    let is_tied = |key: &KeyId| {
+        access.current().any(|own| own.source.is_officer() && account.is(own) && own.holds(*key))
+    };
+    let was_assigned = access.current().any(|own| {
+        own.source.is_officer() && account.is(own) && !own.is_resting && account.left_since(own).is_none()
+    });
+    if was_assigned && keys.iter().all(is_tied) && Suspension::since(context.state)?.is_none() {
+        return Ok(());
+    }
+    access.assignments.assign(&account, &keys, context.by(), context.at);
     edit.finish(context)?;
-    context.audit(AuditEvent::UserAdded { machine: machine.id.clone(), user: user.clone() });
+    context.audit(AuditEvent::UserAdded { machine: id.clone(), user: user.clone() });
     Ok(())
+}
+
+/// The keys that an officer means by a computer. Refuses a record that evidently holds the computers of two people.
+fn keys_to_assign(
+    rows: &dyn Rows,
+    (computer, volumes): (&Computer, &[VolumeReport]),
+    account: &Account,
+) -> Result<Vec<KeyId>, ApplyError> {
+    let mut keys = DriveKey::all_of(rows, &computer.machine)?;
+    keys.retain(|key| {
+        computer.senders(key.id).next().is_some()
+            || !computer.devices.iter().any(|device| device.proved.contains(&key.id))
+    });
+    let newest = Vec::from_iter(keys.iter().filter(|key| key.is_newest_among(&keys)));
+    // Nothing tells which of two computers with one name the officer means, so sign-ins must make the ties.
+    if computer.second_computers().next().is_some() || has_two_computers(rows, computer, &newest)? {
+        let why = format!(
+            "nobody was assigned, because two computers seem to have the name {0}. Review its devices and keys with \
+             `strongroom machine show {0}`, and move the other computer's keys with `strongroom key move`",
+            computer.machine
+        );
+        return Err(Refusal::Conflict(why).into());
+    }
+    let holders = |key: KeyId| computer.assignments.iter().filter(move |own| own.holds(key));
+    for (new, old) in newest
+        .iter()
+        .flat_map(|new| keys.iter().filter(|old| old.is_outdated_by(new)).map(move |old| (new.id, old.id)))
+    {
+        if let Some(holder) = holders(new).next()
+            && !holders(new).any(|own| account.is(own))
+            && holders(old)
+                .chain(computer.assignments.iter().filter(|own| account.is(own) && own.tie(old).is_some()))
+                .any(|other| holders(new).all(|own| !own.is_called(std::slice::from_ref(&other.user))))
+        {
+            let why = format!(
+                "{0} has keys of two people for the same drive, so it may be two computers. Key {new} is that of {1}. If that \
+                 is another computer, run `strongroom key move {new} --to COMPUTER`. If this one has changed hands, remove {1} \
+                 with `strongroom machine user remove`",
+                computer.machine, holder.user
+            );
+            return Err(Refusal::Conflict(why).into());
+        }
+    }
+
+    // A locked drive may be a former user's. A salvaged key may be another computer's until it is accepted.
+    let is_in_doubt = |key: KeyId| {
+        computer.closed_keys.contains(&key)
+            || computer.usage.locked(key).is_some()
+            || computer.is_withheld_without_sender(key)
+    };
+    // A data drive that the computer no longer reports may have left with a former user.
+    let is_gone = |key: &DriveKey| {
+        let is_reported =
+            |volume: &VolumeReport| volume.lists(key.id) || key.drive == Some(volume.volume.folded());
+        key.is_of_data_drive && !volumes.is_empty() && !volumes.iter().any(is_reported)
+    };
+    Ok(newest.into_iter().filter(|key| !is_in_doubt(key.id) && !is_gone(key)).map(|key| key.id).collect())
+}
+
+/// Whether an agent has gone on calling after another one began to, or after the `newest` system key came from elsewhere. After a
+/// reinstallation it would have fallen silent.
+fn has_two_computers(rows: &dyn Rows, computer: &Computer, newest: &[&DriveKey]) -> Result<bool, ApplyError> {
+    let is_agent = |device: &&KnownDevice| !device.is_fleet() && computer.is_in_use(Some(device.id));
+    let agents = || computer.devices.iter().filter(is_agent);
+    let system = newest.iter().find(|key| key.drive.is_none());
+    let system = system.map(|key| lookup::key(rows, key.id)).transpose()?.flatten();
+    Ok(agents().filter(|agent| !agent.proved.is_empty()).any(|agent| {
+        let heard_at = computer.heard_at(Some(agent.id));
+        agents().any(|later| agent.first_seen < later.first_seen && later.first_seen < heard_at)
+            || system
+                .as_ref()
+                .is_some_and(|key| key.escrowed_at < heard_at && !agent.proved.contains(&key.id))
+    }))
 }
 
 fn remove_user(
@@ -140,14 +175,18 @@ fn remove_user(
     user: &UserName,
 ) -> Result<(), ApplyError> {
     let (names, at) = (UserNames::in_force(context.state, user)?, context.at);
-    let access = MachineAccess::read(context.state, machine, at)?;
-    if !access.current().any(|assignment| names.contains(&assignment.user)) {
+    let access = Computer::read(context.state, &machine.id)?.row;
+    if !access.current().any(|assignment| names.have(assignment)) {
         let why =
             format!("{user} is not a user of {0}. `strongroom machine show {0}` lists its users", machine.id);
         return Err(Refusal::NotFound(why).into());
     }
     edit(context, machine, |access| {
-        access.end_with_other_names(at, EndCause::Removed, |assignment| names.contains(&assignment.user))
+        // A device knows which other names are the same account, even if nothing links them.
+        let theirs = Vec::from_iter(
+            access.current().filter(|own| names.have(own)).flat_map(Assignment::names).cloned(),
+        );
+        access.assignments.end(at, EndCause::Removed, |own| own.is_called(&theirs))
     })?;
     // The user could have read these keys on the computer, so they count as disclosed and must be rotated.
     let keys = keys_of(context.state, machine)?;
@@ -164,7 +203,7 @@ pub(crate) fn set_trust_level(
     id: DeviceId,
     standing: TrustLevel,
 ) -> Result<(), ApplyError> {
-    let (access, at) = (MachineAccess::read(context.state, machine, context.at)?, context.at);
+    let (access, at) = (Computer::read(context.state, &machine.id)?.row, context.at);
     let Some(device) = access.device(id) else {
         let why = format!(
             "no device {id} has checked in as {0}. `strongroom machine show {0}` lists its devices",
@@ -210,34 +249,12 @@ pub(crate) fn set_trust_level(
     Ok(())
 }
 
-/// Refuses a new user if the record may hold two computers after a [lost rename](crate::access::records::renames). The user
-/// could then belong to one computer and the keys to the other.
-fn check_is_one_computer(
-    state: &dyn Rows,
-    computer: &Computer,
-    typed_name: &MachineId,
-) -> Result<(), ApplyError> {
-    let (machine, renames) = (&computer.machine, &computer.usage.renames);
-    if let Some(lost) = renames.unreviewed_renames().next() {
-        return Err(lost.refusal(machine).into());
-    }
-    if renames.reviewed_at.is_some() && resolve(state, typed_name, "")?.id() != *machine {
-        return Err(Refusal::Conflict(format!(
-            "the name {typed_name} leads to the computer {machine}, but a restore from backup lost a later \
-             change of names, so it may now belong to another computer. Check the serial number with \
-             `strongroom machine show {machine}`. If that is the right computer, use the name {machine}"
-        ))
-        .into());
-    }
-    Ok(())
-}
-
 /// Frees the computer's name and former ids for reuse, and revokes and deletes its enrolled devices.
 fn release(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), ApplyError> {
     let devices = devices_of(context.state, machine)?;
     let former_ids =
         lookup::access(context.state, machine)?.map(|access| access.former_ids).unwrap_or_default();
-    if devices.is_empty() && former_ids.is_empty() && !is_in_doubt(context.state, machine)? {
+    if devices.is_empty() && former_ids.is_empty() {
         return Err(Refusal::NotFound(format!(
             "no agent has enrolled as {machine}. Check the name with `strongroom enrolment devices`"
         ))
@@ -248,9 +265,7 @@ fn release(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), Ap
         enrolment::revoke_device(context, device)?;
         context.state.delete::<DeviceRecord>(&key);
     }
-    freed_names::release(context, machine)?;
     former_ids.iter().for_each(|former| labels::free_id(context, machine, former));
-    freed_names::end_doubt_if_resolved(context, machine)?;
     context.audit(AuditEvent::MachineReleased { machine: machine.clone() });
     Ok(())
 }

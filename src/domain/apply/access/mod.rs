@@ -16,6 +16,7 @@ pub(super) mod reveal;
 pub(super) mod revocation;
 pub(super) mod sign_in;
 pub(super) mod sign_out;
+pub(super) mod ties;
 
 use std::collections::BTreeMap;
 
@@ -31,17 +32,15 @@ use super::keys::copies;
 use crate::access::MachineAccess;
 use crate::access::computer::Computer;
 use crate::access::names::{MachineName, reported_names};
-use crate::access::records::assignments::EndCause;
+use crate::access::records::assignments::{Assignment, EndCause};
 use crate::access::records::labels::NAMES_MAX;
 use crate::access::records::lookup::shared_access;
-use crate::access::records::releases;
 use crate::access::records::usage::Usage;
-use crate::access::updates::agent::drives::{ObsoleteKeys, locked_in};
-use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
+use crate::access::updates::agent::drives::ObsoleteKeys;
+use crate::apply::machines::holds;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
 use crate::machines::reported::MachineReport;
-use crate::machines::reported::record::credible_time;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
 use crate::state::keyed::KeyedRow as _;
@@ -75,7 +74,7 @@ impl AccessEdit {
     ) -> Result<Self, StateError> {
         let mut edit = match existing {
             Some(machine) => Self::without_caller(context, machine)?,
-            None => Self::new(Computer::none(context.state, id.clone())?, (None, None)),
+            None => Self::new(Computer::of(id, (None, None)), (None, None)),
         };
         edit.device = context.command.source.device();
         if let Some(device) = edit.device.filter(|device| !edit.access.note_caller(*device, context.at)) {
@@ -85,24 +84,16 @@ impl AccessEdit {
         }
         if is_importer(context) {
             edit.users_before = Some(UsersBefore::of(context, &edit.access)?);
-        } else if !edit.access.usage.renames.guesses.is_empty()
-            && let Ok(name) = context.by().name.parse::<MachineId>()
-        {
-            // Records that the caller's name is in use for this computer. A Mac checks in under its serial number.
-            edit.access.usage.renames.use_label(&name, None);
         }
         Ok(edit)
     }
 
     /// Audits an importer's changes to the users, or reverts them if they lack a required approval. Returns whether the
-    /// changes are kept. Whoever the caller is, this first ends the assignments of leavers that the edit has brought
-    /// back.
+    /// changes are kept.
     pub fn audit_or_revert_user_changes(
         &mut self,
         context: &mut ApplyContext<'_>,
     ) -> Result<bool, StateError> {
-        let before = self.stored.0.as_ref().map_or(&[][..], |stored| &stored.assignments);
-        self.access.end_returned_leavers(context.state, before, context.at)?;
         self.users_before.take().map_or(Ok(true), |before| before.settle(context, &mut self.access))
     }
 
@@ -110,7 +101,7 @@ impl AccessEdit {
     pub fn without_caller(context: &ApplyContext<'_>, machine: &MachineRecord) -> Result<Self, StateError> {
         let stored =
             (lookup::access(context.state, &machine.id)?, Usage::read(context.state, &machine.id.row_key())?);
-        Ok(Self::new(Computer::from_stored(context.state, stored.clone(), machine, context.at)?, stored))
+        Ok(Self::new(Computer::of(&machine.id, stored.clone()), stored))
     }
 
     fn new(access: Computer, stored: (Option<MachineAccess>, Option<Usage>)) -> Self {
@@ -124,7 +115,9 @@ impl AccessEdit {
         machine: &MachineRecord,
         (key, volume): (&KeyRecord, &VolumeId),
     ) -> Result<(), StateError> {
-        if !(is_importer(context) && self.access.waits_for_device(key))
+        if !(is_importer(context)
+            && (self.access.waits_for_device(key)
+                || (self.access.withheld.contains(&key.id) && holds::awaits_move(context, key)?)))
             && self.access.is_new_proof(self.device, key.id)
         {
             self.access.note_resent_key(
@@ -142,24 +135,11 @@ impl AccessEdit {
         self.access.reporter.is_some_and(|(device, _)| device == self.device)
     }
 
-    /// Records the users that the caller has seen at the time `at`.
-    pub fn note_users(
-        &mut self,
-        context: &ApplyContext<'_>,
-        users: &[UserName],
-        at: Timestamp,
-        call: Call<'_>,
-    ) {
-        let is_of_agent = context.by().role == Role::Agent;
-        self.access
-            .note_users(ReportedSignIn { device: self.device, users, at, call, is_of_agent }, context.at);
-    }
-
     /// Records the users, the name and the drives in the newest `report` of `machine`. `at` is the report's effective
     /// time.
     pub fn reported(
         &mut self,
-        context: &ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         machine: Option<&MachineRecord>,
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
@@ -175,15 +155,12 @@ impl AccessEdit {
     /// Processes a `report` that is older than the stored one according to the sender's clock.
     pub fn note_late_report(
         &mut self,
-        context: &ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         machine: Option<&MachineRecord>,
         report: &MachineReport,
     ) -> Result<(), StateError> {
         if let Some(machine) = machine.filter(|_| self.is_repeated || self.is_fresh_report(context, report)) {
             return self.note_drives_and_users(context, machine, (report, report.at));
-        }
-        if credible_time(report.at, context.command.at) == report.at {
-            self.note_users(context, &report.users, report.at, Call::LateReport);
         }
         Ok(())
     }
@@ -192,16 +169,16 @@ impl AccessEdit {
     /// `machine`.
     pub fn note_drives_and_users(
         &mut self,
-        context: &ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         machine: &MachineRecord,
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
-        if !self.is_repeated {
-            let seen_at = if self.is_fresh_report(context, report) { context.at } else { at };
-            self.note_users(context, &report.users, seen_at, Call::Report(&locked_in(report)));
-        }
         self.history =
             self.access.note_drives(context.state, (machine, self.device), (report, at), context.at)?;
+        if !self.is_repeated {
+            let seen_at = if self.is_fresh_report(context, report) { context.at } else { at };
+            self.note_reported_users(context, report, seen_at.min(context.at))?;
+        }
         Ok(())
     }
 
@@ -216,24 +193,22 @@ impl AccessEdit {
         self.audit_or_revert_user_changes(context)?;
         let Self { mut access, stored: (stored, stored_usage), .. } = self;
         let id = access.machine.clone();
-        if stored.is_none()
-            && access.row == MachineAccess::none(id.clone())
-            && access.usage.lost_users.is_empty()
-            && access.usage.renames.is_empty()
-        {
+        if stored.is_none() && access.row == MachineAccess::none(id.clone()) {
             return Ok(());
         }
-        access.end_expired(context.at);
+        if access.life.loss.is_some() {
+            access.assignments.end_ties(context.at, EndCause::Lost);
+        }
         if access.life.retirement().is_some() || id.is_stand_in() {
-            access.end(context.at, EndCause::Retired, |_| true);
+            access.assignments.end_ties(context.at, EndCause::Retired);
+            access.assignments.end(context.at, EndCause::Retired, |_| true);
         }
         let unshared = unmark_unused_shared_keys(context, &mut access)?;
-        access.bound_assignments();
+        access.assignments.bound();
         let listings = std::mem::take(&mut access.usage.listings);
         access.usage.listings = access.bounded_listings(listings);
         let before = stored.as_ref().map_or(&[][..], |stored| &stored.assignments);
         need::keep_with_machine(context, &mut access, before)?;
-        releases::note_former_users(context.state, &access.assignments, before)?;
         access.bound_closed_keys(context.state)?;
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
             let in_use = reported_names(context.state, &id)?;
@@ -303,7 +278,9 @@ pub(crate) fn edit_id(
 fn update_user_list_and_index(context: &mut ApplyContext<'_>, access: &Computer) -> Result<(), StateError> {
     let machine: MachineRecord = context.state.required(&access.machine.row_key())?;
     let before = indexed_users(context.state, &machine)?;
-    let names = BTreeMap::from_iter(access.users().into_iter().map(|(user, _)| (user.folded(), user)));
+    let names = BTreeMap::from_iter(
+        access.current().flat_map(Assignment::names).map(|user| (user.folded(), user.clone())),
+    );
     for (_, gone) in before.iter().filter(|(name, _)| !names.contains_key(*name)) {
         context.state.delete::<UserMachine>(&UserMachine::row_key(gone, &machine.id));
     }
@@ -330,8 +307,5 @@ pub(crate) fn indexed_users(
 
 /// The record of the computer `id`, which is empty if the computer is unknown.
 pub(crate) fn access_of(context: &ApplyContext<'_>, id: &MachineId) -> Result<Computer, StateError> {
-    match lookup::machine(context.state, id)? {
-        Some(machine) => Computer::read(context.state, &machine, context.at),
-        None => Computer::none(context.state, id.clone()),
-    }
+    Computer::read(context.state, id)
 }

@@ -1,25 +1,24 @@
 //! Binds sign-in accounts to user names, imports the names of people, and releases a name for its next holder. The
 //! rules are in [`people`](crate::access::people).
 
-use strongroom_values::ids::{Invalid, Timestamp, UserName};
+use crate::access::records::departures;
+use strongroom_values::ids::{Invalid, UserName};
 use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
 use strongroom_values::refusal::Refusal;
 
-use super::{denials, edit};
+use super::{denials, edit_id};
 use crate::access::approvals::LINK_WAITS;
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::computer::Computer;
 use crate::access::credentials::source::SessionGeneration;
 use crate::access::people::accounts::ImportedAccount;
-use crate::access::people::leavers::Disabled;
 use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
 use crate::access::records::assignments::{Assignment, EndCause};
-use crate::access::records::releases;
 use crate::apply::control::{endings, names, need};
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
-use crate::machines::{MachineRecord, UserMachine};
+use crate::machines::UserMachine;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
@@ -113,21 +112,13 @@ pub(crate) fn release(
         .cloned()
         .collect();
     let had_links = keeps_machines && need::forget_links(context, &names)?;
-    let holder = person
-        .as_ref()
-        .map(|person| held_at(context, person, &names))
-        .transpose()?
-        .flatten()
-        .zip(Some(&all_names));
-    let machines =
-        if keeps_machines { 0 } else { end_assignments(context, &names, holder, remaining.is_none())? };
-    let is_known =
-        machines > 0 || had_links || (!keeps_machines && releases::may_return(context.state, &names)?);
+    let machines = end_assignments(context, &names, keeps_machines)?;
+    let is_known = machines > 0 || had_links;
     if is_known || person.is_some() {
         context.audit(AuditEvent::PersonReleased {
             name: name.clone(),
             names: names.clone(),
-            machines: machines as u64,
+            machines: if keeps_machines { 0 } else { machines as u64 },
         });
     }
     if machines == UNASSIGNED_PER_ENTRY_MAX {
@@ -147,11 +138,9 @@ pub(crate) fn release(
         None => {}
         Some(person) => remove_names(context, person, &names, remaining)?,
     }
-    if keeps_machines {
-        releases::note_freed(context.state, &names, context.at);
-    }
+    departures::note_freed(context.state, &names, context.at);
     if !keeps_machines {
-        releases::note(context.state, &names, context.at)?;
+        departures::note_left(context.state, &names, context.at)?;
     }
     requests::remember(context, Reply::AccessChanged)
 }
@@ -193,62 +182,32 @@ pub(crate) fn remove_names(
     save(context, &person)
 }
 
-/// The earliest time by which the account of `person` is known to have had `names`.
-fn held_at(
-    context: &ApplyContext<'_>,
-    person: &Person,
-    names: &[UserName],
-) -> Result<Option<Timestamp>, StateError> {
-    let disabled_at = Disabled::of(context.state, person)?.map(|mark| mark.since);
-    let renamed_at =
-        person.names.iter().filter(|entry| names.contains(&entry.name)).filter_map(|entry| entry.until);
-    Ok(renamed_at.chain(disabled_at).chain(person.binding.as_ref().map(|binding| binding.at)).min())
-}
-
-/// Ends the assignments under `names`, and returns the number of computers changed. `is_leaver` means that the person
-/// keeps no name.
-///
-/// A later holder of the name keeps their assignments, which have another SID than `holder` and began after `holder`
-/// had the name. The assignments of an earlier person with the same name end, because the next holder could inherit
-/// them.
+/// Ends the assignments under `names`, and returns the number of computers changed. With `keeps_machines`, they only lose their
+/// SID, because the person comes back with another account.
 fn end_assignments(
     context: &mut ApplyContext<'_>,
     names: &[UserName],
-    holder: Option<(Timestamp, &UserNames)>,
-    is_leaver: bool,
+    keeps_machines: bool,
 ) -> Result<usize, StateError> {
     let (mut machines, at) = (0, context.at);
+    let is_changed = |own: &Assignment| own.is_called(names) && !(keeps_machines && own.sid.is_none());
     for name in names {
         let (prefix, mut after) = (UserMachine::prefix(name), None);
         while machines < UNASSIGNED_PER_ENTRY_MAX
             && let Some(row) = context.state.rows::<UserMachine>(&prefix, after.as_deref(), 1)?.pop()
         {
             after = Some(row.key());
-            let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
-            let computer = Computer::read(context.state, &machine, at)?;
-            let is_of_successor = |assignment: &&Assignment| {
-                let holder_and_sid = holder.zip(computer.sid_of(assignment));
-                holder_and_sid.is_some_and(|((held_at, holder), sid)| {
-                    holder.lack_sid(sid) && assignment.first > held_at
-                })
-            };
-            let (kept, ended): (Vec<&Assignment>, Vec<_>) = computer
-                .current()
-                .filter(|assignment| names.contains(&assignment.user))
-                .partition(is_of_successor);
-            if ended.is_empty() && !kept.is_empty() {
-                continue;
-            }
-            let should_end =
-                |assignment: &Assignment| names.contains(&assignment.user) && !kept.contains(&assignment);
-            edit(context, &machine, |access| {
-                if is_leaver {
-                    access.end_with_other_names(at, EndCause::Released, should_end);
-                } else {
-                    access.end(at, EndCause::Released, should_end);
+            machines += usize::from(Computer::read(context.state, &row.machine)?.current().any(is_changed));
+            edit_id(context, &row.machine, |access| {
+                for own in access.assignments.current_mut().filter(|own| is_changed(own)) {
+                    if keeps_machines {
+                        own.sid = None;
+                        own.other_names.retain(|other| !other.is_sid());
+                    } else {
+                        own.end = Some((at, EndCause::Released));
+                    }
                 }
             })?;
-            machines += 1;
         }
     }
     Ok(machines)

@@ -1,5 +1,6 @@
 //! Records backups and restore tests (drills), and turns the state of a backup into that of a new cluster.
 
+use crate::apply::access::ties;
 use strongroom_values::lineage::Fork;
 
 use super::nodes;
@@ -94,6 +95,7 @@ fn begin_cluster(
     // Any other approval may also have been used or withdrawn since the backup.
     endings::drop_waiting_recipients(context, |_| true)?;
     endings::end_consents(context, &|_| true)?;
+    ties::suspend_all(context, context.heads.last_stamp.max(backup.at));
     // Pause expiry: the backup may be restored for its old audit records, or have a retention period that was changed
     // since.
     if crate::policy::in_force(context.state)?.retention.audit_days().is_some() {

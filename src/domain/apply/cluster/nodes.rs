@@ -7,6 +7,7 @@
 //! A removed node can still open everything that was sealed until its removal. So the keyring that excludes it must
 //! have a new data key.
 
+use crate::apply::access::{policy, ties};
 use strongroom_values::ids::{Invalid, NodeId, Role, Timestamp};
 use strongroom_values::lineage::Fork;
 use strongroom_values::refusal::Refusal;
@@ -14,7 +15,6 @@ use strongroom_values::refusal::Refusal;
 use crate::access::approvals::REVEALS_PER_DAY;
 use crate::access::approvals::request::RequestedAction;
 use crate::access::credentials::invitations::NodeKeyRecord;
-use crate::apply::access::policy;
 use crate::apply::control::{consent, endings};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
@@ -202,6 +202,7 @@ pub(crate) fn recover(context: &mut ApplyContext<'_>, recover: &RecoverCluster) 
     }
     context.state.put(keyring);
     endings::end_consents(context, &|_| true)?;
+    ties::suspend_all(context, context.heads.last_stamp);
     let previous = stored.id;
     context.state.put(&ClusterRecord { id: *cluster, ..stored });
     context.audit(AuditEvent::ClusterRecovered { survivor: *survivor, lost, previous });

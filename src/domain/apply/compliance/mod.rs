@@ -222,20 +222,24 @@ fn merge(
 ) -> Result<MergedReports, StateError> {
     let stamp = context.command.at;
     let mut merger = ReportMerger::new(&*context.state, id, lookup::last_report(context.state, id)?);
-    let mut merged = Vec::with_capacity(reports.len());
+    let (mut merged, mut to_note) = (Vec::with_capacity(reports.len()), Vec::new());
     for report in reports {
         let copy = edit.as_ref().map(|_| report.clone());
         let outcome = merger.add(report, stamp)?;
         merged.push(outcome);
-        let (Some(edit), Some(report), Some(last)) = (&mut edit, copy, &merger.last) else { continue };
-        if outcome != Merged::Superseded {
-            edit.reported(context, machine, (&report, last.at))?;
-        } else {
-            edit.note_late_report(context, machine, &report)?;
-        }
+        to_note.extend(copy.map(|report| {
+            (report, merger.last.as_ref().filter(|_| outcome != Merged::Superseded).map(|last| last.at))
+        }));
     }
     let ReportMerger { mut last, record, name_before, is_replaced, history, .. } = merger;
     let writes = history.map(ComplianceHistory::into_writes);
+    for (report, newest_at) in &to_note {
+        match (&mut edit, newest_at) {
+            (Some(edit), Some(at)) => edit.reported(context, machine, (report, *at))?,
+            (Some(edit), None) => edit.note_late_report(context, machine, report)?,
+            (None, _) => {}
+        }
+    }
     if let Some(record) = record.filter(|_| is_replaced) {
         context.state.put(&record);
         machine::note_reported_name(context, id, &name_before, &record.report.name)?;

@@ -112,11 +112,8 @@ fn next_doubt(doubt: Option<Doubt>, access: &Computer, now: Timestamp) -> Option
     match access.reporter {
         // After a merge, the sender of the stored report is not known.
         None => doubt,
-        Some((Some(device), at)) if !access.is_authoritative(Some(device)) => {
-            // A report from before the upgrade to level 13 starts no doubt, so the upgrade alone changes no status.
-            let is_new = at >= access.usage.observed_since || access.is_rejected(Some(device));
-            let since = open.map(|open| open.since).or(is_new.then_some(now));
-            since.map(|since| Doubt { device, since, until: None }).or(doubt)
+        Some((Some(device), _)) if !access.is_authoritative(Some(device)) => {
+            Some(Doubt { device, since: open.map_or(now, |open| open.since), until: None })
         }
         Some(_) => doubt.map(|doubt| Doubt { until: doubt.until.or(Some(now)), ..doubt }),
     }

@@ -1,6 +1,8 @@
 //! Invalidates requests and approvals. That happens when one is used, is rejected or expires, when the requester or
 //! approver is revoked or their name is released, when a CA publishes a revocation list, and after a restore.
 
+use crate::access::approvals::need::opened_by;
+use crate::keys::lookup;
 use strongroom_values::ids::{Identity, MachineId, Role, Timestamp};
 
 use super::consent::store;
@@ -86,6 +88,23 @@ fn end_exemption_requests(
         }
     }
     Ok(has_ended)
+}
+
+/// Cancels the requests for the keys that open `machine`, granted or not. Their approvers did not know that it is lost.
+pub(crate) fn end_reveals_of(context: &mut ApplyContext<'_>, machine: &MachineId) -> Result<(), StateError> {
+    for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
+        let key = lookup::key(context.state, approval.key_id)?;
+        if key
+            .map(|key| opened_by(context.state, &key))
+            .transpose()?
+            .iter()
+            .flatten()
+            .any(|opened| opened.id == *machine)
+        {
+            context.state.delete::<Approval>(&approval.key());
+        }
+    }
+    Ok(())
 }
 
 /// Ends the selected requests.

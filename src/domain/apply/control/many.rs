@@ -42,8 +42,7 @@ pub(crate) fn show(context: &mut ApplyContext<'_>, page: &RevealMany) -> Result<
     let (policy, members) =
         (crate::policy::in_force(context.state)?, context.command.source.members(context.state)?);
     let second = granted.second(&policy)?;
-    let keys =
-        granted.covered(context.state, (&policy, &members), &page.keys, at)?.ok_or_else(many::changed)?;
+    let keys = granted.covered(context.state, (&policy, &members), &page.keys)?.ok_or_else(many::changed)?;
     // Checked only after the approval, because a retry also needs an approval that is still valid.
     let policy_version = lookup::policy_version(context.state)?;
     if let Some(Reply::Repeatable(shown, limit)) = requests::answered(context)?

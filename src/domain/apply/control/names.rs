@@ -106,7 +106,7 @@ pub(super) fn new_needs(
     {
         let began = began_at(context)?;
         for stored in keys_of(rows, &machine)?.iter().filter(|stored| stored.key.escrowed_at < began) {
-            if !demands.apply_to(rows, &stored.key, context.at)? {
+            if !demands.apply_to(rows, &stored.key)? {
                 let patterns = Vec::from_iter(found.iter().map(String::as_str)).join(", ");
                 return Ok(Some(format!("its keys come to need an approval, by {patterns}")));
             }

@@ -65,7 +65,7 @@ pub(crate) fn keep_with_machine(
     computer: &mut Computer,
     before: &[Assignment],
 ) -> Result<(), StateError> {
-    let mut pairs = before.iter().zip(&computer.assignments);
+    let mut pairs = before.iter().zip(computer.assignments.iter());
     if before.len() <= computer.assignments.len() && pairs.all(|(old, new)| old.user == new.user) {
         return Ok(());
     }
@@ -77,7 +77,7 @@ pub(crate) fn keep_with_machine(
             new.user == old.user && new.end.is_none_or(|(at, _)| at >= end.0 || old.end.is_none())
         };
         if !computer.assignments.iter().any(is_kept) {
-            keep_user(context, computer, &demands, (&old.user, end))?;
+            old.names().try_for_each(|name| keep_user(context, computer, &demands, (name, end)))?;
         }
     }
     Ok(())

@@ -2,25 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_values::ids::{KeyId, MachineId, Timestamp, UserName};
+use strongroom_values::ids::{MachineId, UserName};
 use strongroom_values::tally::DAY_MS;
 
-use super::import_limit::{ChangePermit, deed_of, is_importer, waiting_time};
+use super::import_limit::{ChangePermit, deed_of};
 use super::names::new_needs;
+use crate::access::approvals;
 use crate::access::approvals::need::ApprovalPatterns;
 use crate::access::approvals::request::{Listed, RequestedAction, UserChange};
 use crate::access::computer::Computer;
-use crate::access::records::assignments::{AssignedBy, Assignment};
+use crate::access::records::assignments::{Assignment, Assignments};
 use crate::access::records::denial::Denial;
-use crate::access::records::drives::ClosedKey;
 use crate::access::records::key_past::KeyPast;
-use crate::access::records::usage::Usage;
-use crate::access::{MachineAccess, approvals};
 use crate::apply::ApplyContext;
 use crate::apply::machines::changes::ChangedMachines;
 use crate::audit::AuditEvent;
 use crate::keys::KeyRecord;
-use crate::reports::lookup;
 use crate::state::StateError;
 use crate::state::keyed::KeyedRow as _;
 
@@ -39,70 +36,39 @@ pub(crate) struct UsersBefore {
     /// Whether every change of users counts against the daily limit. If not, a change counts only if a new user makes
     /// existing keys require approval.
     counts_all_changes: bool,
-    /// The rows to roll back to if the change has to wait for approval. `None` while two-person control is off.
-    rows: Option<Box<(MachineAccess, Usage)>>,
+    /// What to roll back to if the change has to wait for approval. `None` while two-person control is off.
+    assignments: Option<Assignments>,
 }
 
 impl UsersBefore {
     pub fn of(context: &ApplyContext<'_>, computer: &Computer) -> Result<Self, StateError> {
         // One import may add the users of a computer row by row. That does not count as changing existing users.
         let is_from_this_import = |assignment: &Assignment| {
-            matches!(assignment.source, AssignedBy::Import { run, .. } if Some(run) == context.import)
-                && context.at.0 < assignment.rights_from.0.saturating_add(DAY_MS)
+            context.import.is_some_and(|import| assignment.source.has_import(import))
+                && context.at.0 < assignment.first.0.saturating_add(DAY_MS)
         };
         let is_on = approvals::is_on(context.state)?;
-        let rows = is_on.then(|| Box::new((computer.row.clone(), computer.usage.clone())));
+        let assignments = is_on.then(|| computer.assignments.clone());
         Ok(Self {
             users: users_of(computer),
             counts_all_changes: is_on && !computer.current().all(is_from_this_import),
-            rows,
+            assignments,
         })
     }
 
     /// Accepts the change of users in `computer`, or rolls it back if it has to wait for approval. Returns whether it was
     /// accepted.
     pub fn settle(self, context: &mut ApplyContext<'_>, computer: &mut Computer) -> Result<bool, StateError> {
-        computer.end_expired(context.at);
         let after = users_of(computer);
         let mut change =
             UserChange { added: &after - &self.users, ended: &self.users - &after, ..UserChange::default() };
-        let before =
-            self.rows.as_ref().filter(|_| self.counts_all_changes && change.count() == 0).map(|rows| &rows.0);
-        let closed = before.map(|before| newly_closed(context, computer, before)).transpose()?;
-        let (new_keys, old_keys): (Vec<_>, _) =
-            closed.into_iter().flatten().partition(|key| key.position == context.position);
-        change.other.extend(old_keys.iter().map(|key| format!("key {} goes to an earlier owner", key.id)));
         // Even a user whose assignment ends at once, such as an earlier owner, can make the existing keys require
         // approval.
         let needs = self.needs_by_new_users(context, computer)?;
         change.other.extend(needs.clone().filter(|_| change.count() == 0));
-        let ended = change.ended.clone();
         let is_allowed = self.allow(context, &computer.machine, change, needs.is_some())?;
-        if let Some((access, usage)) = self.rows.filter(|_| !is_allowed).map(|rows| *rows) {
-            let MachineAccess { assignments, imports, closed_keys, new_volume_at, system_volume, .. } =
-                access;
-            computer.row = MachineAccess {
-                assignments,
-                imports,
-                closed_keys,
-                new_volume_at,
-                system_volume,
-                ..computer.row.clone()
-            };
-            computer.usage = Usage { imported_needs: computer.usage.imported_needs.take(), ..usage };
-            // The key in this row belongs to that earlier owner, even though the change of users was rolled back.
-            computer.closed_keys.extend(new_keys.iter().map(|key| ClosedKey {
-                key_id: key.id,
-                at: Timestamp(0),
-                by_import: true,
-            }));
-        }
-        for user in ended {
-            let earlier = computer.usage.waiting_ends.remove(&user);
-            if !is_allowed {
-                let time = waiting_time(context)?;
-                computer.usage.waiting_ends.insert(user, earlier.map_or(time, |earlier| earlier.with(time)));
-            }
+        if let Some(before) = self.assignments.filter(|_| !is_allowed) {
+            computer.assignments = before;
         }
         Ok(is_allowed)
     }
@@ -113,13 +79,10 @@ impl UsersBefore {
         context: &ApplyContext<'_>,
         computer: &Computer,
     ) -> Result<Option<String>, StateError> {
-        let Some((before, _)) = self.rows.as_deref() else { return Ok(None) };
+        let Some(before) = &self.assignments else { return Ok(None) };
         let is_new = |assignment: &&Assignment| {
             assignment.end.is_none_or(|(at, _)| at >= context.at)
-                && !before
-                    .assignments
-                    .iter()
-                    .any(|old| (&old.user, old.end) == (&assignment.user, assignment.end))
+                && !before.iter().any(|old| (&old.user, old.end) == (&assignment.user, assignment.end))
         };
         let users =
             Vec::from_iter(computer.assignments.iter().filter(is_new).map(|assignment| &assignment.user));
@@ -161,26 +124,16 @@ impl UsersBefore {
     }
 }
 
-/// Records whether the `user` in the imported row of `key` was accepted. While that user awaits approval, the
-/// computer's current users do not get a new key, and the key requires approval as if the user had been assigned.
-pub(crate) fn note_user_of_key(
+/// While the `user` in the imported row of the new `key` awaits approval, the key requires approval as if they had been assigned.
+pub(crate) fn note_waiting_user(
     context: &mut ApplyContext<'_>,
-    (key, is_new): (&KeyRecord, bool),
+    key: &KeyRecord,
     user: &UserName,
-    is_allowed: bool,
 ) -> Result<(), StateError> {
-    if is_allowed == is_new || !is_importer(context) {
-        return Ok(());
-    }
-    let mut past = KeyPast::of(context.state, key.id)?;
-    if is_new {
-        let policy = crate::policy::in_force(context.state)?;
-        let demands = ApprovalPatterns::of(&policy);
-        demands.keep(&mut past.patterns, demands.on_user(context.state, user)?);
-    }
-    if std::mem::replace(&mut past.user_waits_since, is_new.then_some(context.at)).is_some() || is_new {
-        past.put(context.state, &key.id.row_key());
-    }
+    let (mut past, policy) = (KeyPast::of(context.state, key.id)?, crate::policy::in_force(context.state)?);
+    let demands = ApprovalPatterns::of(&policy);
+    demands.keep(&mut past.patterns, demands.on_user(context.state, user)?);
+    past.put(context.state, &key.id.row_key());
     Ok(())
 }
 
@@ -199,28 +152,6 @@ pub(crate) fn audit(context: &mut ApplyContext<'_>) {
         let machines = rest.drain(..count).collect();
         context.audit(AuditEvent::UsersImported { import: context.import, machines });
     }
-}
-
-/// The keys that the current users got in `before` but no longer get in `access`, because they now belong to an earlier
-/// owner.
-fn newly_closed(
-    context: &ApplyContext<'_>,
-    access: &MachineAccess,
-    before: &MachineAccess,
-) -> Result<Vec<KeyRecord>, StateError> {
-    let changes = access.changes_of_owner();
-    if changes == before.changes_of_owner() {
-        return Ok(Vec::new());
-    }
-    let mut trial = access.clone();
-    trial.close_keys_at(context.state, &changes)?;
-    let is_closed_in = |access: &MachineAccess, id: KeyId| {
-        let mut entries = access.closed_keys.iter().filter(|closed| closed.key_id == id);
-        entries.any(|closed| access.current().any(|user| closed.at <= user.held_since()))
-    };
-    let ids = trial.closed_keys.iter().map(|closed| closed.key_id);
-    let ids = ids.filter(|id| is_closed_in(&trial, *id) && !is_closed_in(before, *id));
-    ids.filter_map(|id| lookup::key(context.state, id).transpose()).collect()
 }
 
 fn users_of(computer: &Computer) -> BTreeSet<UserName> {

@@ -31,7 +31,14 @@ pub(crate) fn apply(
     check(context, keys)?;
     imports::begin(context)?;
     let answers: Vec<EscrowAnswer> = batch::run(context, |context| {
-        keys.iter().map(|(key, notes)| apply_one(context, key, *notes)).collect::<Result<_, StateError>>()
+        let apply = |(key, notes): &(ImportedKey, RowNotes)| {
+            let answer = apply_one(context, key, *notes)?;
+            let kept =
+                if let EscrowAnswer::Escrowed(kept) = &answer { kept.key_id } else { key.escrow.key_id };
+            context.batch.changed_keys.insert(kept);
+            Ok(answer)
+        };
+        keys.iter().map(apply).collect::<Result<_, StateError>>()
     })?;
     let is_new =
         |answer: &&EscrowAnswer| matches!(answer, EscrowAnswer::Escrowed(key) if !key.already_escrowed);

@@ -8,11 +8,10 @@ use strongroom_values::refusal::Refusal;
 use super::batch::keys_changed;
 use super::{capacity, copies};
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
-use crate::access::records::guesses::Evidence;
 use crate::access::records::key_past::KeyPast;
 use crate::apply::access::edit_id;
 use crate::apply::control::need;
-use crate::apply::machines::{freed_names, guesses, holds, machine, sources};
+use crate::apply::machines::{holds, machine, sources};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::keys::lookup::FIND_ROWS_MAX;
@@ -108,19 +107,18 @@ pub(crate) fn free_id(
 
 /// Moves a key and updates the records that refer to it. The move is audited unless only the volume changes.
 fn move_key(context: &mut ApplyContext<'_>, old: &KeyRecord, new: &KeyRecord) -> Result<(), StateError> {
-    let is_same_machine = old.machine == new.machine;
+    let (is_same_machine, by) = (old.machine == new.machine, (context.at, context.import));
     if !is_same_machine {
         need::keep_with_key(context, old, true)?;
-        freed_names::note_key_of_unknown_origin(context, &new.machine)?;
     }
     edit_id(context, &old.machine, |access| {
-        if is_same_machine { access.rename_key(old.id, new.id) } else { access.forget_proofs_of(old.id) }
+        if is_same_machine { access.rename_key(old.id, new.id) } else { access.note_key_gone(old.id, by) }
     })?;
     store(context, old, new)?;
+    context.batch.changed_keys.extend([old.id, new.id]);
     if !is_same_machine {
         holds::note_moved(context, old, new)?;
         sources::note_moved(context, new)?;
-        guesses::note_moved(context, (&old.machine, &new.machine), &Evidence::Key(old.id))?;
     } else if old.id == new.id {
         return Ok(());
     }
@@ -232,6 +230,7 @@ fn change_id(context: &mut ApplyContext<'_>, old: &KeyRecord, key_id: KeyId) -> 
 
 /// Deletes the rows under a key id.
 pub(crate) fn delete_rows(context: &mut ApplyContext<'_>, id: KeyId) {
+    context.batch.changed_keys.insert(id);
     let row = id.row_key();
     context.state.delete::<KeyRecord>(&row);
     context.state.delete::<KeyHistory>(&row);
@@ -292,9 +291,6 @@ pub(crate) fn change_state(
     if state.is_disputed_or_withdrawn() && !key.state.is_disputed_or_withdrawn() {
         need::keep_with_key(context, &key, false)?;
     }
-    if key.state.is_disputed_or_withdrawn() && !state.is_disputed_or_withdrawn() {
-        freed_names::note_key_of_unknown_origin(context, &key.machine)?;
-    }
     if state == KeyState::Active {
         context.state.delete::<KeyHistory>(&key_id.row_key());
     } else if key.state == KeyState::Disclosed && history.disclosed_at.is_none() {
@@ -302,6 +298,7 @@ pub(crate) fn change_state(
         context.state.put(&KeyHistory { disclosed_at: Some(context.at), ..history });
     }
     context.state.put(&KeyRecord { state, ..key.clone() });
+    context.batch.changed_keys.insert(key_id);
     let (machine, reason, import) = (key.machine.clone(), reason.to_owned(), context.import);
     context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import });
     keys_changed(context, &key.machine)?;

@@ -4,18 +4,23 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::deposit::RowNotes;
-use strongroom_values::ids::{LogPosition, MachineId, RequestId, Timestamp};
+use strongroom_values::ids::{KeyId, LogPosition, MachineId, RequestId, Timestamp, VolumeId};
 use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::key_state::KeyState;
+use strongroom_values::sealed::{Fingerprint, Sealed};
+use strongroom_values::secrets::SecretKind;
 
 use super::{imports, inventory, labels};
 use crate::access::approvals::request::Listed;
+use crate::access::names::resolve;
 use crate::access::records::control::Control;
 use crate::access::records::labels::MachineLabel;
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::Command;
+use crate::command::{Command, Escrow};
+use crate::keys::{self, KeyOrigin, MachineKey};
 use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, State, StateError, Table};
+use crate::state::{Rows, State, StateError, StateExt as _, Table};
 
 /// What all runs of one import have changed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,8 +88,55 @@ pub struct ForeseenRow {
     pub label: MachineLabel,
     /// The row's flags, such as whether the source has retired the computer.
     pub notes: RowNotes,
-    /// When the key in the row was made.
+    /// The row's key.
+    pub key: Option<ForeseenKey>,
+}
+
+/// What decides whom a key is tied to.
+pub struct ForeseenKey {
+    /// Its ID.
+    pub id: KeyId,
+    /// The volume that it opens.
+    pub volume: VolumeId,
+    /// Its kind.
+    pub kind: SecretKind,
+    /// The date that the source has for it.
     pub made_at: Option<Timestamp>,
+}
+
+impl ForeseenKey {
+    /// Stores the key without a secret, unless it is known. Returns its ID and whether it is new; `None` if another computer has it.
+    fn store(
+        self,
+        context: &mut ApplyContext<'_>,
+        row: &ImportedMachine,
+    ) -> Result<Option<(KeyId, bool)>, StateError> {
+        let Self { id, volume, kind, made_at } = self;
+        let machine = resolve(context.state, &row.machine, &row.description.domain)?.id();
+        if let Some(stored) = keys::lookup::key(context.state, id)? {
+            return Ok((stored.machine == machine).then_some((id, false)));
+        }
+        let (sealed, fingerprint) =
+            (Sealed { key_version: 0, nonce: [0; 12], ciphertext: Vec::new() }, Fingerprint([0; 32]));
+        context.state.put(&MachineKey { machine: machine.clone(), key_id: id, fingerprint });
+        let escrow = Escrow {
+            key_id: id,
+            key_id_given: true,
+            machine,
+            volume,
+            kind,
+            sealed,
+            sealed_package: None,
+            fingerprint,
+            user: None,
+        };
+        let key = escrow.to_record(KeyState::Active, context.by(), context.at, context.position);
+        context.state.put(&key);
+        if let Some(made_at) = made_at {
+            context.state.put(&KeyOrigin { key_id: id, made_at });
+        }
+        Ok(Some((id, true)))
+    }
 }
 
 impl Command {
@@ -102,14 +154,14 @@ impl Command {
         Control::delete(copy, ONLY_ROW);
         let foreseen = ApplyContext::begin(copy, position, self).and_then(|(mut context, _)| {
             imports::begin(&mut context)?;
-            for ForeseenRow { mut machine, label, notes, made_at } in rows {
+            for ForeseenRow { mut machine, label, notes, key } in rows {
                 let label = label.with_lost_zeros(context.state)?;
                 if !label.is_blank() {
                     labels::store(&mut context, &label)?;
                     machine.machine = label.place(context.state)?.id();
                 }
-                let made_at = made_at.map(|made_at| made_at.min(context.at));
-                inventory::note(&mut context, &machine, notes, made_at)?;
+                let key = key.map(|key| key.store(&mut context, &machine)).transpose()?.flatten();
+                inventory::note(&mut context, &machine, notes, key)?;
             }
             Ok(count(&mut context)?)
         });

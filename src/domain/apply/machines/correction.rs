@@ -4,7 +4,7 @@ use strongroom_values::ids::{Invalid, KeyId, MachineId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
-use super::{erase, freed_names, holds, imports, life, machine, merge, undo};
+use super::{erase, holds, imports, life, machine, merge, undo};
 use crate::access::names::{NamedMachine, resolve};
 use crate::access::records::life::RetiredBy;
 use crate::apply::access::{AccessEdit, access_of, edit, edit_id, reveal};
@@ -42,13 +42,14 @@ pub(crate) fn apply(context: &mut ApplyContext<'_>, correction: &Correction) -> 
         Correction::Merge { machine, into } => {
             merge::join(context, &known_machine(context, machine)?.id, &known_machine(context, into)?.id)?
         }
-        Correction::MoveKey { key_id, to } => {
-            change_key(context, *key_id, |context, key| move_key(context, &key, to))?
-        }
-        Correction::WithdrawKey { key_id, reason } => change_key(context, *key_id, |context, key| {
-            Ok(refile::change_state(context, key.id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?)
-        })?,
-        Correction::RestoreKey { key_id } => change_key(context, *key_id, restore)?,
+        Correction::MoveKey { key_id, to } => move_key(context, &stored_key(context, *key_id)?, to)?,
+        Correction::WithdrawKey { key_id, reason } => refile::change_state(
+            context,
+            stored_key(context, *key_id)?.id,
+            Verdict::Withdrawn(Withdrawal::ByOfficer),
+            reason,
+        )?,
+        Correction::RestoreKey { key_id } => restore(context, stored_key(context, *key_id)?)?,
         Correction::Retire { machine, reason } => {
             change_machine(context, machine, |context, edit| {
                 Ok(life::retire(context, edit, RetiredBy::Officer, reason)?)
@@ -107,19 +108,6 @@ fn change_machine(
     let mut edit = AccessEdit::without_caller(context, &known_machine(context, id)?)?;
     change(context, &mut edit)?;
     Ok(edit.finish(context)?)
-}
-
-/// Applies `change` to a key, and then checks whether its computer is still [in doubt](crate::access::records::renames),
-/// because this may have been the last key that an officer had to review.
-fn change_key(
-    context: &mut ApplyContext<'_>,
-    id: KeyId,
-    change: impl FnOnce(&mut ApplyContext<'_>, KeyRecord) -> Result<(), ApplyError>,
-) -> Result<(), ApplyError> {
-    let key = stored_key(context, id)?;
-    let machine = key.machine.clone();
-    change(context, key)?;
-    Ok(freed_names::end_doubt_if_resolved(context, &machine)?)
 }
 
 fn rename(context: &mut ApplyContext<'_>, id: &MachineId, to: &MachineId) -> Result<(), ApplyError> {
@@ -205,22 +193,16 @@ fn restore(context: &mut ApplyContext<'_>, mut key: KeyRecord) -> Result<(), App
     }
     imports::confirm_by_officer(context, &key)?;
     holds::note_filed(context, &key)?;
-    let now = context.at;
-    edit(context, &known_machine(context, &key.machine)?, |access| {
-        access.usage.renames.accept(key.id, now);
-        access.release_if_without_sender(key.id)
-    })?;
+    edit(context, &known_machine(context, &key.machine)?, |access| access.release_if_without_sender(key.id))?;
     Ok(refile::change_state(context, key.id, Verdict::InUse, "")?)
 }
 
-/// Accepts a key that is already in use. This only has an effect if the key is withheld, [held](holds) or [in
-/// doubt](crate::access::records::renames).
+/// Accepts a key that is already in use. This only has an effect if the key is withheld or [held](holds).
 fn restore_withheld(context: &mut ApplyContext<'_>, key: KeyRecord) -> Result<(), ApplyError> {
     let mut edit = AccessEdit::without_caller(context, &known_machine(context, &key.machine)?)?;
-    let was_in_doubt = edit.access.usage.renames.accept(key.id, context.at);
     let (key_id, machine, state) = (key.id, key.machine.clone(), key.state);
     let was_held = holds::has_permanent_hold(context.state, key_id)?;
-    if edit.access.release_if_without_sender(key_id) || was_in_doubt || was_held {
+    if edit.access.release_if_without_sender(key_id) || was_held {
         let reason = String::from(match edit.access.withheld.contains(&key_id) {
             true => "its place is accepted, but it stays withheld until its device is trusted",
             false => "it is no longer withheld",

@@ -1,5 +1,6 @@
 //! The only commands that erase data: purging a computer, and forgetting a person.
 
+use crate::access::records::departures;
 use strongroom_values::ids::{Identity, MachineId, UserName};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
@@ -11,7 +12,6 @@ use crate::access::computer::Computer;
 use crate::access::credentials::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::{MachineName, reported_names};
 use crate::access::people::{Person, UserNames};
-use crate::access::records::releases;
 use crate::access::{MachineAccess, approvals};
 use crate::apply::access::{AccessEdit, edit, enrolment, indexed_users, people};
 use crate::apply::control::consent::{self, ControlledAction};
@@ -36,7 +36,7 @@ const PURGED_PER_ENTRY_MAX: usize = 256;
 
 /// Records the first officer's request to purge a computer, or deletes the computer once the request is approved.
 pub(crate) fn purge(context: &mut ApplyContext<'_>, machine: &MachineRecord) -> Result<Reply, ApplyError> {
-    let access = Computer::read(context.state, machine, context.at)?;
+    let access = Computer::read(context.state, &machine.id)?;
     let (id, life) = (&machine.id, &access.life);
     let days = approvals::purge_days(context.state, &*crate::policy::in_force(context.state)?)?;
     let why = match life.purge_from(days) {
@@ -126,7 +126,7 @@ fn delete(
         enrolment::revoke_device(context, device)?;
         context.state.delete::<DeviceRecord>(&row);
     }
-    let mut access = MachineAccess::read(context.state, machine, context.at)?;
+    let mut access = Computer::read(context.state, &machine.id)?.row;
     review::names_of(context.state, id)?
         .iter()
         .for_each(|name| context.state.delete::<MachineName>(&name.key()));
@@ -171,7 +171,9 @@ pub(crate) fn forget(
     }
     // Record the decision even if nothing was left to erase, to complete an erasure that a salvage has brought back.
     Subject::Person(name).decide(context.state, context.at);
-    releases::forget(context.state, &names, context.at);
+    departures::note_freed(context.state, &names, context.at);
+    // The ended assignments are erased too, so nothing else keeps a source from tying the names again.
+    departures::note_left(context.state, &names, context.at)?;
     for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
         if approval.user.as_ref().is_some_and(|user| names.contains(user)) {
             context.state.delete::<Approval>(&approval.key());
@@ -195,8 +197,8 @@ pub(crate) fn forget_on(
     for id in machines {
         let Some(machine) = lookup::machine(context.state, id)? else { continue };
         let mut edit = AccessEdit::without_caller(context, &machine)?;
-        let mut is_named = edit.access.mentions(names) || edit.access.usage.mentions(names);
-        edit.access.forget(names);
+        let mut is_named = edit.access.mentions(names);
+        edit.access.assignments.retain(|own| !own.is_called(names));
         let record = context.state.row::<ComplianceRecord>(&id.row_key())?;
         if let Some(mut record) =
             record.filter(|record| record.report.users.iter().any(|user| names.contains(user)))

@@ -14,13 +14,11 @@ use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
 use super::imports;
 use crate::access::computer::Computer;
-use crate::access::matching::mixed_records::is_in_doubt;
-use crate::access::records::releases::recorded_since;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::{ApplyContext, ApplyError};
-use crate::keys::KeyRecord;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{ImportLog, KeySources, Withdrawal};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::reports::lookup;
 use crate::salvage::{Decision, HELD_INDEFINITELY, Subject};
 use crate::state::keyed::KeyedRow as _;
@@ -35,21 +33,17 @@ const KEYS_IN_REFUSAL_MAX: usize = 8;
 
 /// Refuses the purge of a computer if one of its first `count` keys is held.
 pub(super) fn check(rows: &dyn Rows, computer: &Computer, count: usize) -> Result<(), ApplyError> {
-    let (machine, doubt, mut held) = (&computer.machine, computer.doubt_about_purge(rows)?, Vec::new());
+    let (machine, mut held) = (&computer.machine, Vec::new());
     for key in &first_keys_of(rows, machine, count)? {
         let is_withdrawn = KeySources::read(rows, key.id)?.withdrawal == Some(Withdrawal::ByOfficer);
         if has_permanent_hold(rows, key.id)?
-            || (!is_withdrawn
-                && (doubt.is_some() || is_held(rows, computer, key)? || is_imported_elsewhere(rows, key)?))
+            || (!is_withdrawn && (is_held(rows, computer, key)? || is_imported_elsewhere(rows, key)?))
         {
             held.push(key.id.to_string());
         }
     }
     if held.is_empty() {
         return Ok(());
-    }
-    if let Some(lost) = doubt.filter(|lost| !lost.is_purge()) {
-        return Err(lost.refusal(machine).into());
     }
     let more = if held.len() > KEYS_IN_REFUSAL_MAX { " and more" } else { "" };
     held.truncate(KEYS_IN_REFUSAL_MAX);
@@ -65,19 +59,14 @@ pub(super) fn check(rows: &dyn Rows, computer: &Computer, count: usize) -> Resul
 
 /// Whether `key` is not covered by the current retirement of its computer, or the computer is not retired.
 fn is_held(rows: &dyn Rows, computer: &Computer, key: &KeyRecord) -> Result<bool, StateError> {
-    let (life, is_by_import) = (&computer.life, computer.is_retired_by_import(rows)?);
+    let (life, is_by_import) = (&computer.life, computer.is_retired_by_import());
     let Some(since) = life.retirement().map(|retirement| retirement.since) else { return Ok(true) };
     let made_at = lookup::origin(rows, key.id)?.map(|origin| origin.made_at);
     let is_old = made_at.is_some_and(|at| since.0.saturating_sub(at.0) > OLD_KEY_MS);
     let is_of_same_import =
         key.escrowed_at.0.saturating_sub(since.0) < SAME_IMPORT_MS && made_at <= Some(since);
     let is_late = key.escrowed_at >= since && !(is_by_import && (is_old || is_of_same_import));
-    // Level 12 did not record which key was moved in after the retirement, so any key that was ever moved is held.
-    let was_moved_in = since < life.last_key_at
-        && life.last_key_at <= recorded_since(rows)?
-        && !(is_by_import && life.last_key_at.0 - since.0 < SAME_IMPORT_MS)
-        && KeySources::read(rows, key.id)?.refiled_at > 0;
-    Ok(is_late || was_moved_in || Subject::Hold(key.id).decided_at(rows)? >= Some(since))
+    Ok(is_late || Subject::Hold(key.id).decided_at(rows)? >= Some(since))
 }
 
 /// Records that the current import lists `key` under another computer. The drive may have moved to that computer, and
@@ -129,6 +118,31 @@ pub(crate) fn hold_for(
     extend(context, key, HELD_INDEFINITELY)
 }
 
+/// Holds and withholds the other imported keys of a computer that an import is about to rename because of `evidence`, and returns
+/// them. If the source has misfiled that one key, they belong to a computer that still has the old name.
+pub(crate) fn hold_other_imports(
+    context: &mut ApplyContext<'_>,
+    evidence: &KeyRecord,
+) -> Result<Vec<KeyId>, StateError> {
+    let access = access_of(context, &evidence.machine)?;
+    let keys = first_keys_of(context.state, &evidence.machine, KEYS_PER_MACHINE_MAX)?;
+    let is_unproved = |key: &&KeyRecord| key.id != evidence.id && access.rests_on_imports(key);
+    let mut held = Vec::new();
+    for key in keys.iter().filter(is_unproved) {
+        held.extend(hold_for(context, key.id, None)?.then_some(key.id));
+    }
+    edit_id(context, &evidence.machine, |access| access.withhold(&held))?;
+    Ok(held)
+}
+
+/// An import lists `key` under the computer that has it. That ends a hold if the computer is the key's [home](is_home).
+pub(crate) fn note_listed(context: &mut ApplyContext<'_>, key: &KeyRecord) -> Result<(), StateError> {
+    if has_permanent_hold(context.state, key.id)? && is_home(context.state, key.id, &key.machine)? {
+        note_moved(context, key, key)?;
+    }
+    Ok(())
+}
+
 /// Whether `key` has a hold that no retirement ends.
 pub(super) fn has_permanent_hold(rows: &dyn Rows, key: KeyId) -> Result<bool, StateError> {
     Ok(Subject::Hold(key).decided_at(rows)? == Some(HELD_INDEFINITELY))
@@ -137,7 +151,7 @@ pub(super) fn has_permanent_hold(rows: &dyn Rows, key: KeyId) -> Result<bool, St
 /// Whether `key` is withheld from the users of its computer because a restore has lost its move to another one.
 pub(crate) fn awaits_move(context: &ApplyContext<'_>, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(has_permanent_hold(context.state, key.id)?
-        && access_of(context, &key.machine)?.usage.renames.unreviewed.contains(&key.id))
+        && access_of(context, &key.machine)?.is_withheld_without_sender(key.id))
 }
 
 /// Resets the hold of `key` after its computer was decided: lifts any old hold, and holds it if that computer is
@@ -159,20 +173,20 @@ pub(crate) fn note_moved(
         return note_filed(context, new);
     }
     if awaits_move(context, old)? {
-        edit_id(context, &new.machine, |access| access.usage.renames.doubt_keys(&[new.id]))?;
+        edit_id(context, &new.machine, |access| access.withhold(&[new.id]))?;
     }
     hold(context, new).map(drop)
 }
 
-/// Whether the lost changes had `key` on `machine`. False for a record in doubt, which may only share that name.
+/// Whether the lost changes had `key` on `machine`.
 pub(crate) fn is_home(rows: &dyn Rows, key: KeyId, machine: &MachineId) -> Result<bool, StateError> {
-    Ok(Subject::Home(key, machine).decided_at(rows)?.is_some() && !is_in_doubt(rows, machine)?)
+    Ok(Subject::Home(key, machine).decided_at(rows)?.is_some())
 }
 
 /// Ends the doubt about `key` that a lost move has caused.
 fn end_doubt(context: &mut ApplyContext<'_>, machine: &MachineId, key: KeyId) -> Result<(), StateError> {
     if has_permanent_hold(context.state, key)? {
-        edit_id(context, machine, |access| access.usage.renames.unreviewed.retain(|id| *id != key))?;
+        edit_id(context, machine, |access| _ = access.release_if_without_sender(key))?;
     }
     Ok(())
 }
@@ -193,13 +207,13 @@ pub(super) fn note_merged(
     // A source may send the keys of a retired computer before it sends its name.
     let is_linked = from.machine.is_stand_in() && {
         let into = access_of(context, &key.machine)?;
-        into.is_retired_by_import(context.state)?
+        into.is_retired_by_import()
             && into
                 .life
                 .retirement()
                 .is_some_and(|retirement| context.at.0.saturating_sub(retirement.since.0) < SAME_IMPORT_MS)
     };
-    if !is_linked && (from.usage.renames.in_doubt_since().is_some() || is_held(context.state, from, key)?) {
+    if !is_linked && is_held(context.state, from, key)? {
         hold(context, key)?;
     }
     Ok(())

@@ -1,23 +1,20 @@
 //! Records each import, and its *claims*: the computer and volume under which it listed each key. [`undo`](super::undo)
 //! uses these records to take an import back.
 
-use strongroom_values::deposit::{Renaming, RowNotes};
-use strongroom_values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{KeyId, MachineId, Role, UserName};
 
-use super::{guesses, life};
-use crate::access::matching::sources::{renames_of, source_ids_of};
-use crate::access::records::imports::ImportStatement;
-use crate::access::records::key_past::KeyPast;
+use super::life;
 use crate::access::records::undos::forget_lost_undo;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::control::import_limit;
+use crate::apply::keys::copies;
 use crate::apply::keys::escrow::Offer;
 use crate::apply::keys::refile::{self, Verdict};
-use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::keys::sealer::KeyPlace;
-use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources, UNRECORDED, Withdrawal};
+use crate::keys::sources::{ImportLog, KeyClaim, KeySources, UNRECORDED, Withdrawal};
 use crate::keys::{KeyOrigin, KeyRecord};
 use crate::reports::lookup;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
@@ -63,33 +60,32 @@ pub(crate) fn is_new_machine(context: &ApplyContext<'_>, id: &MachineId) -> Resu
     let Some(machine) = lookup::machine(context.state, id)? else { return Ok(true) };
     Ok(log(context)?.is_some_and(|log| log.began_at <= machine.first_seen)
         && lookup::last_contact(context.state, id)?.is_none()
-        && access_of(context, id)?.named_by().all(|import| Some(import) == context.import))
+        && access_of(context, id)?.imports.0.iter().all(|import| Some(*import) == context.import))
 }
 
-/// Applies what a row says about the users of its computer, whose record must already be written. Returns false if the
-/// change of users was left out because it waits for approval.
-pub(crate) fn apply_row_users(
+/// Applies what a row says about its computer, whose record must already be written. `key` is the row's key, and whether it is
+/// new. Returns false if the change of users was left out because it waits for approval.
+pub(crate) fn apply_row(
     context: &mut ApplyContext<'_>,
     edit: &mut AccessEdit,
     (users, notes): (&[UserName], RowNotes),
-    (made_at, has_new_key): (Option<Timestamp>, bool),
+    key: Option<(KeyId, bool)>,
 ) -> Result<bool, StateError> {
-    let (import, at, id) =
-        (context.import.unwrap_or(context.command.request), context.at, edit.access.machine.clone());
-    if edit.access.named_by().next().is_none()
-        && let Some(machine) = lookup::machine(context.state, &id)?
-        && log(context)?.is_none_or(|log| machine.first_seen < log.began_at)
+    if let Some(log) = log(context)? {
+        let first_seen =
+            lookup::machine(context.state, &edit.access.machine)?.map(|machine| machine.first_seen);
         // A record that has been retired may come from imports that are all undone.
-        && edit.access.life.retirements.is_empty()
-    {
-        edit.access.note_state_before_imports(machine.first_seen);
+        let is_older =
+            first_seen.is_some_and(|at| at < log.began_at) && edit.access.life.retirements.is_empty();
+        if edit.access.imports.0.is_empty() && is_older {
+            edit.access.imports.add(UNRECORDED);
+        }
+        edit.access.imports.add(log.id);
+        life::note_source(context, edit, notes.is_retired)?;
     }
-    life::note_source(context, edit, notes.is_retired)?;
-    edit.access.replace_users_of_single_keys(context.state, users, made_at.unwrap_or(at), at)?;
-    let (users, overrules) = (edit.access.under_barred_names(context.state, users)?, notes.overrules);
-    edit.access.apply_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
-    let is_applied = edit.audit_or_revert_user_changes(context)?;
-    batch::owners_changed(context, edit).map(|()| is_applied)
+    let import = context.import.unwrap_or(context.command.request);
+    edit.note_imported_row(context, (import, notes.overrules), (users, notes.object), key)?;
+    edit.audit_or_revert_user_changes(context)
 }
 
 /// Records the claim of the offer's import on `key`, and applies the row's flags for a disclosed or invalid key.
@@ -105,7 +101,7 @@ pub(crate) fn claim(
         () if is_new => offer.import,
         // A key without claims does not depend on imports, and a row without a computer does not say where it belongs.
         () if sources.claims.is_empty() || lacks_machine_for => None,
-        () => claimant(context, offer, key)?,
+        () => offer.import,
     };
     if import.is_some() {
         let before = sources.clone();
@@ -113,11 +109,6 @@ pub(crate) fn claim(
         if sources != before {
             context.state.put(&sources);
         }
-    }
-    // The row confirms an earlier rename only if it is allowed to rename, and has the computer's current id.
-    if sources.refiled_at > 0 && offer.notes.rename != Renaming::Never && offer.escrow.machine == key.machine
-    {
-        guesses::confirm(context, &key.machine, |guess| guess.is_supported_by_key(key))?;
     }
     if offer.notes.is_disclosed {
         copies::disclose(context, key, context.at)?;
@@ -135,28 +126,6 @@ pub(crate) fn claim(
         context.state.put(&KeySources { withdrawal, ..updated });
     }
     Ok(())
-}
-
-/// The import that gets a claim on `key`, normally that of `offer`. `None` if the row has only an Entra id that the
-/// computer lacks: the key itself then matched the row to the computer, so the row is no evidence of where the key
-/// belongs.
-fn claimant(
-    context: &ApplyContext<'_>,
-    offer: &Offer<'_>,
-    key: &KeyRecord,
-) -> Result<Option<RequestId>, StateError> {
-    for device in KeyPast::of(context.state, key.id)?.devices {
-        let is_device_id = |id: &MachineId| id.guid() == Some(device.fact);
-        let row_has_id = offer.import.is_some_and(|import| device.imports.contains(&import));
-        if (row_has_id || device.imports.len() >= CLAIMS_MAX)
-            && renames_of(context.state, &key.machine)?.guesses.iter().any(|guess| is_device_id(&guess.to))
-            && !source_ids_of(context.state, &key.machine)?.iter().chain([&key.machine]).any(is_device_id)
-        {
-            // If the device's list of imports is full, it is unknown whether this row has the id.
-            return Ok((!row_has_id).then_some(UNRECORDED));
-        }
-    }
-    Ok(offer.import)
 }
 
 /// Changes the state of a key that was sent again. If an undo removed its last claim, it now depends on this import.

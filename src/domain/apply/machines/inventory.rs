@@ -5,7 +5,7 @@
 //! is not remembered.
 
 use strongroom_values::deposit::RowNotes;
-use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::ids::{KeyId, MachineId};
 use strongroom_values::inventory::ImportedMachine;
 
 use super::{imports, machine};
@@ -38,12 +38,12 @@ pub(crate) fn apply(
     Ok(Reply::MachinesImported(outcomes))
 }
 
-/// Stores one row of an import. `made_at` is the creation date of the row's key, if the row has one.
+/// Stores one row of an import. Only a preview has a `key`, which is as for [`imports::apply_row`].
 pub(super) fn note(
     context: &mut ApplyContext<'_>,
     imported: &ImportedMachine,
     notes: RowNotes,
-    made_at: Option<Timestamp>,
+    key: Option<(KeyId, bool)>,
 ) -> Result<ImportOutcome, StateError> {
     if let Err(invalid) = imported.check() {
         return Ok(ImportOutcome::Refused(invalid.into()));
@@ -55,12 +55,12 @@ pub(super) fn note(
     let may_name = is_new || may_describe(context, &mut edit.access, imported)?;
     let has_new_details = may_name && describe(context, id, imported)?;
     machine::note_machine(context, record, id)?;
-    let before = (edit.access.users(), edit.access.life.clone());
-    imports::apply_row_users(context, &mut edit, (&imported.users, notes), (made_at, false))?;
+    let before = (edit.access.people(), edit.access.life.clone());
+    imports::apply_row(context, &mut edit, (&imported.users, notes), key)?;
     if may_name {
         edit.access.note_name(&imported.description.name);
     }
-    let has_changed = (edit.access.users(), edit.access.life.clone()) != before;
+    let has_changed = (edit.access.people(), edit.access.life.clone()) != before;
     edit.finish(context)?;
     Ok(if is_new || has_new_details || has_changed {
         ImportOutcome::Noted

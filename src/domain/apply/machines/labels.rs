@@ -6,14 +6,12 @@
 use strongroom_values::ids::MachineId;
 use strongroom_values::refusal::Refusal;
 
-use super::{guesses, imports, machine, merge};
+use super::{imports, machine, merge};
 use crate::access::MachineAccess;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
-use crate::access::records::guesses::Guess;
 use crate::access::records::labels::MachineLabel;
 use crate::access::records::machine_access::FORMER_IDS_MAX;
 use crate::access::records::undos::unit_awaits_undo;
-use crate::access::records::witnesses::SupportingImports;
 use crate::apply::access::AccessEdit;
 use crate::apply::control::import_limit::is_importer;
 use crate::apply::control::names::{self, Naming};
@@ -78,11 +76,11 @@ pub(super) fn store(context: &mut ApplyContext<'_>, label: &MachineLabel) -> Res
             context.state.put(&InventoryRecord { machine: id.clone(), description });
         }
     }
-    if let Some(serial) = label.serial.as_ref().filter(|serial| {
-        may_set_serial
-            && (edit.access.note_serial(edit.device, serial, is_import)
-                || (is_import && edit.access.has_undone_serial(serial)))
-    }) {
+    if let Some(serial) = label
+        .serial
+        .as_ref()
+        .filter(|serial| may_set_serial && edit.access.note_serial(edit.device, serial, is_import))
+    {
         if let Some(old) = edit.access.serial.replace(serial.clone()) {
             alias_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
         }
@@ -91,19 +89,6 @@ pub(super) fn store(context: &mut ApplyContext<'_>, label: &MachineLabel) -> Res
         let resolved = resolve(context.state, serial, "")?;
         let is_name = is_import && matches!(resolved, NamedMachine::New(_));
         put_name(context, alias_rows(&id, serial).find(|row| row.is_told != is_name));
-        let renames = &mut edit.access.usage.renames;
-        renames.guesses.retain(|guess| guess.is_used() || !guess.is_of_label(serial));
-        if is_name {
-            renames.labelled_at = renames.labelled_at.max(existing.as_ref().map(|_| context.at));
-        }
-        // Record a guess even if the serial number resolves to another computer, because an officer may type any.
-        if is_name || (is_import && resolved.id() != id) {
-            renames.note_guess(Guess::of_label(
-                (&id, serial),
-                SupportingImports::of(context.import),
-                context.at,
-            ));
-        }
     }
     if edit.access.accepts_tpm(edit.device, label.tpm) {
         edit.access.tpm = label.tpm;
@@ -117,12 +102,7 @@ pub(super) fn store(context: &mut ApplyContext<'_>, label: &MachineLabel) -> Res
         edit.access.move_to_unit(&label.unit, &*crate::policy::in_force(context.state)?);
         edit.access.usage.unit_import = context.import;
     }
-    let confirms = context.import.is_some_and(|import| edit.access.is_new_to_guess(import, label));
-    edit.finish(context)?;
-    if confirms {
-        guesses::confirm(context, &id, |guess| guess.is_supported_by_label(label))?;
-    }
-    Ok(())
+    Ok(edit.finish(context)?)
 }
 
 /// Makes the new `name` of a renamed computer resolve to its record `id`, because its device and an importer agree on

@@ -1,5 +1,7 @@
 //! Retires a computer, marks it as lost, and reactivates it.
 
+use crate::access::records::assignments::{End, EndCause};
+use crate::access::{Computer, MachineAccess};
 use strongroom_values::ids::{Invalid, RequestId, Timestamp};
 use strongroom_values::tally::DAY_MS;
 use strongroom_values::words::{Conversion, Protection, VolumeKind};
@@ -27,7 +29,7 @@ pub(crate) fn retire(
     reason: &str,
 ) -> Result<(), StateError> {
     // Record that an import began the retirement now, because an officer's confirmation overwrites the cause below.
-    if edit.access.is_retired_by_import(context.state)? {
+    if edit.access.is_retired_by_import() {
         edit.access.note_retired_by_import();
     }
     let (machine, life) = (edit.access.machine.clone(), &mut edit.access.life);
@@ -44,11 +46,17 @@ pub(crate) fn retire(
     Ok(())
 }
 
-/// Ends the computer's retirement, if there is one. With `was_mistake`, the assignments that it ended are restored too.
+/// Ends the computer's retirement, if there is one. With `was_mistake`, its users are listed again, without their ties.
 pub(crate) fn end_retirement(context: &mut ApplyContext<'_>, edit: &mut AccessEdit, was_mistake: bool) {
     if edit.access.life.retirement().is_some() && !edit.access.is_rejected(edit.device) {
-        edit.access.end_retirement(was_mistake, context.at);
-        edit.access.catch_up_on_retirement(context.at);
+        let Computer { row: MachineAccess { life, assignments, .. }, .. } = &mut edit.access;
+        life.purge_request = None;
+        for retirement in life.retirements.iter_mut().filter(|retirement| retirement.until.is_none()) {
+            retirement.until = Some(context.at);
+            let is_listed_again =
+                |(at, cause): &mut End| was_mistake && *cause == EndCause::Retired && *at >= retirement.since;
+            assignments.iter_mut().for_each(|own| _ = own.end.take_if(is_listed_again));
+        }
         context.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
     }
 }
@@ -109,8 +117,7 @@ pub(crate) fn undo_source(
         return Ok(());
     };
     let log: ImportLog = context.state.required(&import.row_key())?;
-    let last = edit.access.imports.iter().rfind(|statement| statement.at <= retirement.since);
-    if log.began_at <= retirement.since && last.is_some_and(|statement| statement.import == import) {
+    if log.began_at <= retirement.since && edit.access.imports.0.contains(&import) {
         edit.access.life.is_retired_in_source = false;
         end_retirement(context, edit, true);
     }
@@ -136,6 +143,7 @@ pub(crate) fn mark_lost(
     }
     // Cancel any request to clear the Lost status, because its approver did not know of this loss.
     endings::strike(context, &RequestedAction::EndLoss, &machine)?;
+    endings::end_reveals_of(context, &machine)?;
     let at = at.unwrap_or(context.at).min(context.at);
     let contact = lookup::last_contact(context.state, &machine)?;
     let state_at_loss =

@@ -2,7 +2,6 @@
 
 use strongroom_values::ids::{MachineId, Timestamp, real_domain};
 
-use super::guesses;
 use crate::access::MachineAccess;
 use crate::access::names::{MachineName, NamedMachine, machines_of_host, reported_names, resolve};
 use crate::access::records::usage::Usage;
@@ -40,7 +39,7 @@ pub(crate) fn existing_or_new(
 }
 
 /// Resolves `name` to a computer's id, which is a new id if no computer has that name. `domain` is empty unless the
-/// caller has given it separately from the name. Also stores a newly learned domain, and notes any use of a guess.
+/// caller has given it separately from the name. Also stores a newly learned domain.
 pub(crate) fn resolve_and_note(
     context: &mut ApplyContext<'_>,
     name: &MachineId,
@@ -56,8 +55,7 @@ pub(crate) fn resolve_and_note(
             note_domain(context, id, domain)?;
         }
     }
-    let id = machine.id();
-    guesses::use_label(context, &id, name).map(|()| id)
+    Ok(machine.id())
 }
 
 /// Updates the name index after a device or an import has changed a computer's name from `before` to `after`. The

@@ -4,7 +4,7 @@
 use strongroom_values::ids::MachineId;
 use strongroom_values::sealed::sealed_bytes;
 
-use super::{freed_names, holds, labels, machine, review};
+use super::{holds, labels, machine, review};
 use crate::access::matching::sources::has_no_device;
 use crate::access::names::MachineName;
 use crate::apply::access::{access_of, edit_id};
@@ -73,15 +73,12 @@ fn move_all(
     if !keys.is_empty() {
         let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
         let (moved, from_record) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
-        // The remaining keys may never follow, so a partial move must carry approval requirements and doubts along.
+        // The remaining keys may never follow, so a partial move must carry approval requirements along.
         let is_partial = first_keys_of(context.state, from, keys.len() + 1)?.len() > keys.len();
         if is_partial {
             keys.iter().try_for_each(|key| need::keep_with_key(context, key, false))?;
         }
         begin(context, from, into, is_rename)?;
-        if is_partial {
-            freed_names::share_doubt(context, (from, into))?;
-        }
         for (old, new) in keys.iter().zip(&moved) {
             need::note_former_machine(context, old)?;
             holds::note_merged(context, &from_record, new)?;
@@ -102,17 +99,14 @@ fn move_all(
         }
     }
     begin(context, from, into, is_rename)?;
-    // A merge that repeats a lost rename frees the old name, as the rename did.
-    let is_freed = freed_names::note_repeat(context, (from, into))? && has_no_device(context.state, from)?;
     review::join_rest(context, context.state.required(&from.row_key())?, into, is_rename || keeps_name)?;
     for row in labels::alias_rows(into, from) {
-        if row.is_told == (keeps_name && !is_freed) {
+        if row.is_told == keeps_name {
             context.state.delete::<MachineName>(&row.key());
         } else {
             context.state.put(&row);
         }
     }
-    freed_names::end_doubt_if_resolved(context, into)?;
     let mut fingerprints = Vec::from_iter(keys.iter().map(|key| key.fingerprint));
     for id in access_of(context, into)?.row.shared {
         fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
@@ -129,7 +123,6 @@ fn begin(
     into: &MachineId,
     is_rename: bool,
 ) -> Result<(), StateError> {
-    freed_names::begin_move(context, (from, into))?;
     let (existing, from_record) = (lookup::machine(context.state, into)?, access_of(context, from)?);
     machine::note_machine(context, existing, into)?;
     edit_id(context, into, |access| {

@@ -3,14 +3,11 @@
 pub(super) mod changes;
 pub(super) mod correction;
 pub(super) mod erase;
-pub(super) mod freed_names;
-pub(super) mod guesses;
 pub(super) mod holds;
 pub(super) mod imports;
 pub(super) mod inventory;
 pub(super) mod labels;
 pub(super) mod life;
-mod listings;
 pub(super) mod machine;
 pub(super) mod merge;
 pub(super) mod review;

@@ -154,7 +154,7 @@ pub(crate) fn join_rest(
     let domain = delete_names(context, &from.id)?;
     let machine: MachineRecord = context.state.required(&into.row_key())?;
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    let mut from_record = Computer::read(context.state, &from, context.at)?;
+    let mut from_record = Computer::read(context.state, &from.id)?;
     // A record has only one serial number. If that of `from` differs and keeps resolving to the computer, keep it as a
     // former id, so that a release or a purge frees it.
     if let Some((into_serial, from_serial)) = edit.access.serial.as_ref().zip(from_record.serial.clone())
@@ -168,15 +168,9 @@ pub(crate) fn join_rest(
     if may_reactivate && from_record.life.retirement().is_none() {
         super::life::end_retirement(context, &mut edit, false);
     }
-    let are_both_imported = !from_record.imports.is_empty() && !edit.access.imports.is_empty();
     edit.access.absorb(from_record);
-    if are_both_imported {
-        let changes = edit.access.changes_of_owner();
-        edit.access.close_keys_at(context.state, &changes)?;
-    }
     let assignments_before = edit.access.assignments.clone();
-    edit.access.end_expired(context.at);
-    edit.access.bound_assignments();
+    edit.access.assignments.bound();
     need::keep_with_machine(context, &mut edit.access, &assignments_before)?;
     // Cancel any request to clear the Lost status of either record: its approver did not know of the other.
     [&from.id, into]

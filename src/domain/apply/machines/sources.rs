@@ -2,28 +2,25 @@
 //! Fleet or Jamf. A key that arrives without a computer name is stored under that id, and moves to its computer once a
 //! row links the id to a name. Repeating a command changes nothing.
 
-use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp};
-use uuid::Uuid;
+use strongroom_values::ids::{KeyId, MachineId, RequestId};
 
-use super::{freed_names, guesses, imports, labels, listings, merge};
+use super::{imports, labels, merge};
 use crate::access::matching::sources::facts::FACTS_PER_ROW_MAX;
-use crate::access::matching::sources::{LinkChange, SourceLink, renames_of, source_ids_of, stated_ids_of};
+use crate::access::matching::sources::{LinkChange, SourceLink, source_ids_of, stated_ids_of};
 use crate::access::names::MachineName;
-use crate::access::records::guesses::{Evidence, Guess};
-use crate::access::records::key_past::{Joined, KeyPast, Namesake};
-use crate::access::records::listings::{DeviceFact, Tie};
+use crate::access::records::key_past::{Joined, KeyPast};
+use crate::access::records::listings::{DeviceFact, Stated};
 use crate::access::records::machine_access::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
 use crate::access::records::usage::Usage;
-use crate::access::records::witnesses::{SupportingImports, imports_supporting_id};
 use crate::apply::access::{access_of, edit_id};
-use crate::apply::control::import_limit::{ChangePermit, is_importer, may_change};
+use crate::apply::control::import_limit::{ChangePermit, is_importer};
 use crate::apply::keys::refile;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
 use crate::command::correction::REFILED_PER_ENTRY_MAX;
 use crate::keys::rotation::{first_keys_of, keys_of};
 use crate::keys::sealer::KeyPlace;
-use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources};
+use crate::keys::sources::{CLAIMS_MAX, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::reports::lookup;
 use crate::state::keyed::KeyedRow as _;
@@ -45,15 +42,14 @@ pub(crate) fn apply(
     links.iter().try_for_each(SourceLink::check)?;
     imports::begin(context)?;
     // Store the facts first, so that they move along if a link renames or merges their computer.
-    facts.iter().try_for_each(|fact| listings::store(context, fact))?;
-    refile::for_each(&uncontested(context, links)?, |link| store(context, link))?;
-    for fact in facts {
-        if let DeviceFact::Listed(machine, listing) = fact
-            && listing.tie != Tie::Namesake
-        {
-            note_row_by_id(context, machine, listing.device, facts)?;
+    for fact @ DeviceFact(machine, listing) in facts {
+        if fact.is_news(context.state, context.command.request)? {
+            let listings = access_of(context, machine)?
+                .listings_with(context.state, Stated::by(context.command.request, listing.clone()))?;
+            edit_id(context, machine, |access| access.usage.listings = listings)?;
         }
     }
+    refile::for_each(&uncontested(context, links)?, |link| store(context, link))?;
     Ok(Reply::AccessChanged)
 }
 
@@ -86,19 +82,12 @@ fn store(context: &mut ApplyContext<'_>, link: &SourceLink) -> Result<(), ApplyE
     let joined = |at| Some(Joined { source: link.source.clone(), at, has_left: false });
     match change {
         LinkChange::Restated => {
-            edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?;
-            return Ok(confirm(context, &id, link)?);
-        }
-        LinkChange::Agrees(key) => {
-            let id_imports = imports_supporting_id(&access_of(context, &id)?.usage, &link.source);
-            note_agreement(context, &key, (&link.source, id_imports.all()), import)?;
             return Ok(edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?);
         }
         LinkChange::Followed(keys) => {
             return Ok(edit_pasts(context, &keys, |key, past| past.joined = joined(key.escrowed_at))?);
         }
-        LinkChange::OfNamesake(keys) => return Ok(note_namesake(context, link, &id, &keys)?),
-        LinkChange::Id(None) => claim_repeated_keys(context, &id, &link.source)?,
+        LinkChange::Id(None) => {}
         LinkChange::Id(Some(before)) => {
             match detach_id(context, &before, &link.source, format!("keys move to {id}"))? {
                 Detached::Waits => return Ok(()),
@@ -108,7 +97,6 @@ fn store(context: &mut ApplyContext<'_>, link: &SourceLink) -> Result<(), ApplyE
             if !first_keys_of(context.state, &before, 1)?.is_empty() {
                 edit_id(context, &before, |access| note_import(&mut access.usage, &link.source, None))?;
             }
-            guesses::note_moved(context, (&before, &id), &Evidence::Id(link.source.clone()))?;
             // The id's keys are stored under the id itself again. The second pass moves them to the row's computer.
             return store(context, link);
         }
@@ -129,30 +117,17 @@ fn store(context: &mut ApplyContext<'_>, link: &SourceLink) -> Result<(), ApplyE
             else {
                 return Ok(());
             };
-            let keys = first_keys_of(context.state, &from, REFILED_PER_ENTRY_MAX)?;
-            let mut guess =
-                guesses::make(context, (&from, &id), Evidence::Id(link.source.clone()), merge::rename)?;
-            // Link the guess to the keys as well, because a key move that a restore has lost also refutes it.
-            guess.close();
-            for key in keys {
-                let joined = KeyPast::of(context.state, key.id)?.joined;
-                if link.key == Some(key.id)
-                    || joined.is_some_and(|joined| joined.source.has_host_of(&link.source))
-                {
-                    guesses::note(context, &id, Guess { evidence: Evidence::Key(key.id), ..guess.clone() })?;
-                }
-            }
+            merge::rename(context, &from, &id)?;
             permit.use_up(context)?;
         }
     }
     forget_unused_ids(context, &id)?;
-    let (now, mut has_room) = (context.at, false);
+    let mut has_room = false;
     edit_id(context, &id, |access| {
         access.former_ids.retain(|former_id| !former_id.has_host_of(&link.source));
         has_room = access.former_ids.len() < FORMER_IDS_MAX;
         if has_room {
             access.former_ids.push(link.source.clone());
-            access.usage.renames.labelled_at = Some(now);
             note_import(&mut access.usage, &link.source, import);
         }
     })?;
@@ -163,112 +138,7 @@ fn store(context: &mut ApplyContext<'_>, link: &SourceLink) -> Result<(), ApplyE
             context.state.delete::<MachineName>(&row.key());
         }
     }
-    Ok(confirm(context, &id, link)?)
-}
-
-/// Adds the current import to the supporting imports of the guesses that `link` agrees with.
-fn confirm(context: &mut ApplyContext<'_>, machine: &MachineId, link: &SourceLink) -> Result<(), StateError> {
-    let renames = renames_of(context.state, machine)?;
-    guesses::confirm(context, machine, |guess| link.supports_guess(guess, &renames))
-}
-
-/// Called when `machine` gets the id `source`. An earlier import may have repeated one of its keys under that id while
-/// the id was unknown. The first such import now gets a claim on the key, because it turns out to agree.
-fn claim_repeated_keys(
-    context: &mut ApplyContext<'_>,
-    machine: &MachineId,
-    source: &MachineId,
-) -> Result<(), StateError> {
-    let Some(device) = source.guid() else { return Ok(()) };
-    for key in first_keys_of(context.state, machine, REFILED_PER_ENTRY_MAX)? {
-        let stated = KeyPast::of(context.state, key.id)?
-            .devices
-            .into_iter()
-            .filter(|statement| statement.fact == device);
-        for import in stated.flat_map(|statement| statement.imports) {
-            let mut sources = KeySources::read(context.state, key.id)?;
-            let log = context.state.row::<ImportLog>(&import.row_key())?;
-            if let Some(ruling) = sources.ruling().cloned()
-                && Some(import) != context.import
-                && log.is_some_and(|log| log.undone_at.is_none())
-                && !key.state.is_disputed_or_withdrawn()
-            {
-                note_agreement(context, &key, (source, &Vec::from_iter(context.import)), Some(import))?;
-                sources.claim(KeyClaim { import: Some(import), overrules: false, ..ruling });
-                context.state.put(&sources);
-                break;
-            }
-        }
-    }
     Ok(())
-}
-
-/// Records a guess if the row of `device` was matched to `machine` by an id or a key that only earlier imports support.
-fn note_row_by_id(
-    context: &mut ApplyContext<'_>,
-    machine: &MachineId,
-    device: Uuid,
-    facts: &[DeviceFact],
-) -> Result<(), ApplyError> {
-    let (computer, id) = (access_of(context, machine)?, &device.to_string().parse::<MachineId>()?);
-    let has_id = computer.former_ids.iter().chain([machine]).any(|machine_id| machine_id.has_host_of(id));
-    let mut supporters = imports_supporting_id(&computer.usage, id);
-    for fact in facts.iter().filter(|_| !has_id) {
-        if let DeviceFact::Key(key, key_device) = fact
-            && *key_device == device
-            && let Some(key) = lookup::key(context.state, *key)?.filter(|key| key.machine == *machine)
-        {
-            supporters = computer.imports_supporting_key(context.state, &key)?;
-        }
-    }
-    let existing_guess = computer.usage.renames.guess_of_label(id);
-    if context
-        .import
-        .is_none_or(|import| !existing_guess.map_or(&supporters, |guess| &guess.said_by).may_lack(import))
-    {
-        return Ok(());
-    }
-    Ok(guesses::use_id(context, (machine, id), supporters, context.import)?)
-}
-
-/// Records a guess for a row of the import `by` that has `key` and the id `source`, but no computer name. The row
-/// confirms the key's computer only through the id, and the reverse. So the guess depends on both `id_imports` and the
-/// key's first import.
-fn note_agreement(
-    context: &mut ApplyContext<'_>,
-    key: &KeyRecord,
-    (source, id_imports): (&MachineId, &[RequestId]),
-    by: Option<RequestId>,
-) -> Result<(), StateError> {
-    let key_imports = access_of(context, &key.machine)?.imports_supporting_key(context.state, key)?;
-    let Some(first) = key_imports.all().first() else { return Ok(()) };
-    let supporters = id_imports
-        .iter()
-        .filter(|import| *import != first)
-        .chain([first])
-        .filter(|import| Some(**import) != by);
-    guesses::use_id(context, (&key.machine, source), SupportingImports::of(supporters.copied()), by)
-}
-
-/// Marks `keys` as belonging to another computer with the same name, so that the users of `machine` do not get them.
-/// While this change waits for approval, it applies only to new users.
-fn note_namesake(
-    context: &mut ApplyContext<'_>,
-    link: &SourceLink,
-    machine: &MachineId,
-    keys: &[KeyRecord],
-) -> Result<(), StateError> {
-    let mut since = Timestamp(0);
-    let description = format!("it has keys of another computer, {}", link.source);
-    if access_of(context, machine)?.current().next().is_some() && !may_change(context, machine, description)?
-    {
-        // This import may have assigned the new user already, even days ago.
-        since = imports::log(context)?.map_or(context.at, |log| log.began_at);
-    }
-    edit_pasts(context, keys, |_, past| {
-        let since = past.namesake.as_ref().map_or(since, |earlier| earlier.since.min(since));
-        past.namesake = Some(Namesake { source: link.source.clone(), since });
-    })
 }
 
 /// Adds `import` to the imports that support the id `source`, up to [`CLAIMS_MAX`].
@@ -319,14 +189,11 @@ pub(super) fn undo(
         if !imports.contains(&import) {
             continue;
         }
-        let was_first = imports.first() == Some(&import);
         imports.retain(|other| *other != import);
         match imports.is_empty().then(|| detach_id(context, machine, &source, String::new())).transpose()? {
             Some(Detached::Waits) => return Ok(false),
             Some(Detached::Done) => {}
-            // Keep the id: it withholds the remaining keys from the users of another computer with the same name.
             Some(Detached::Never) | None => {
-                was_first.then(|| freed_names::note_key_of_unknown_origin(context, machine)).transpose()?;
                 edit_id(context, machine, |access| {
                     drop(access.usage.source_imports.insert(source, imports))
                 })?;

@@ -9,8 +9,7 @@ use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
-use super::{erase, freed_names, guesses, life, machine, sources};
-use crate::access::records::guesses::Guess;
+use super::{erase, life, machine, sources};
 use crate::access::records::life::RetiredBy;
 use crate::access::records::undos::after_lost_undos;
 use crate::apply::access::{AccessEdit, access_of, edit_id};
@@ -53,17 +52,14 @@ pub(crate) fn apply(
         context.audit(AuditEvent::ImportUndone { import });
     }
     batch::run(context, |context| refile::for_each(keys, |id| undo_key(context, (import, began_at), *id)))?;
-    refile::for_each(machines, |machine| {
-        let are_rows_undone = undo_machine(context, import, machine)?;
-        Ok(guesses::undo(context, import, machine, are_rows_undone)?)
-    })?;
+    refile::for_each(machines, |machine| undo_machine(context, import, machine))?;
     // Only the first batch is audited. Without this marker, a salvage would not notice that a restore lost later ones.
     Subject::Undo(import).decide(context.state, context.at);
     Ok(Reply::Corrected)
 }
 
 /// Removes the claim of `import` on a key. The remaining claims decide where the key goes; without any, it is
-/// withdrawn. A key that a device has also sent stays as it is, with the date that the rule for wiped disks needs.
+/// withdrawn. A key that a device has also sent stays as it is.
 fn undo_key(
     context: &mut ApplyContext<'_>,
     (import, began_at): (RequestId, Timestamp),
@@ -74,7 +70,6 @@ fn undo_key(
         return Ok(());
     };
     let claim_index = sources.claims.iter().position(|claim| claim.import == Some(import));
-    let has_placed = claim_index.is_some_and(|index| index == 0 || sources.claims[index].overrules);
     sources.claims.retain(|claim| claim.import != Some(import));
     if claim_index.is_some() {
         let is_only_imported = access_of(context, &key.machine)?.rests_on_imports(&key);
@@ -94,13 +89,13 @@ fn undo_key(
             let machine = machine::resolve_and_note(context, &ruling.machine, "")?;
             // The name may have gone to another computer since.
             let former_record = access_of(context, &machine)?;
-            let is_another_computer = !ruling.import.is_some_and(|import| former_record.is_named_by(import))
-                && lookup::machine(context.state, &machine)?
-                    .is_none_or(|record| record.first_seen > began_at);
+            let is_another_computer =
+                !ruling.import.is_some_and(|import| former_record.imports.0.contains(&import))
+                    && lookup::machine(context.state, &machine)?
+                        .is_none_or(|record| record.first_seen > began_at);
             let is_former_machine_gone = machine != key.machine
                 && (is_another_computer
-                    || (!ruling.overrules && sources::lacks_id_of(context.state, &machine, id)?)
-                    || former_record.usage.renames.reviewed_at >= Some(key.escrowed_at));
+                    || (!ruling.overrules && sources::lacks_id_of(context.state, &machine, id)?));
             if is_former_machine_gone && !key.state.is_disputed_or_withdrawn() {
                 refile::change_state(
                     context,
@@ -138,8 +133,6 @@ fn undo_key(
             && (is_rival || !key.state.is_disputed_or_withdrawn())
         {
             dispute_until_imported(context, import, id)?;
-        } else if has_placed && !leaves_its_users && !key.state.is_disputed_or_withdrawn() {
-            freed_names::note_key_of_unknown_origin(context, &key.machine)?;
         }
     }
     if sources.withdrawal == Some(Withdrawal::Overruled(import)) {
@@ -265,15 +258,10 @@ fn promote_sole_rival(
     Ok(rivals.len() == 1)
 }
 
-/// Undoes what `import` said about a computer: its OU, source ids, retirement and users. Returns whether the import's
-/// rows were taken back, which is false if there are none or if the change waits for approval.
-fn undo_machine(
-    context: &mut ApplyContext<'_>,
-    import: RequestId,
-    id: &MachineId,
-) -> Result<bool, ApplyError> {
+/// Undoes what `import` said about a computer: its OU, source ids, retirement and users.
+fn undo_machine(context: &mut ApplyContext<'_>, import: RequestId, id: &MachineId) -> Result<(), ApplyError> {
     if lookup::machine(context.state, id)?.is_none() {
-        return Ok(false);
+        return Ok(());
     }
     let record = access_of(context, id)?;
     // Clear the OU instead of restoring the former one, which may be outdated and give the wrong help desk access.
@@ -284,27 +272,27 @@ fn undo_machine(
             access.usage.unit_import = None;
         })?;
     }
-    if !sources::undo(context, import, id)? || !(record.is_named_by(import) || record.has_user_of(import)) {
-        return Ok(false);
+    if !sources::undo(context, import, id)? || !record.rests_on(import) {
+        return Ok(());
     }
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
-    let users = |edit: &AccessEdit| edit.access.users().into_iter().map(|(user, _)| user).collect::<Vec<_>>();
+    let users =
+        |edit: &AccessEdit| edit.access.people().into_iter().map(|(user, _)| user).collect::<Vec<_>>();
     life::undo_source(context, &mut edit, import)?;
     let before = users(&edit);
     edit.users_before = Some(UsersBefore::of(context, &edit.access)?);
-    edit.access.recall_repetitions(context.state, import)?;
-    edit.access.undo_import(import, context.at);
+    edit.access.assignments.undo(import, context.at);
     if !edit.audit_or_revert_user_changes(context)? {
         edit.finish(context)?;
-        return Ok(false);
+        return Ok(());
     }
-    edit.access.recompute_closed_keys(context.state)?;
+    edit.access.imports.undo(import);
     let after = users(&edit);
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
         context.audit(AuditEvent::UsersRestored { machine: id.clone(), users: after, import });
     }
     // The record is orphaned if no import, user, check-in or valid key is left.
-    let mut is_orphaned = edit.access.named_by().next().is_none()
+    let mut is_orphaned = edit.access.imports.0.is_empty()
         && edit.access.current().next().is_none()
         && lookup::last_contact(context.state, id)?.is_none();
     let mut keys = if is_orphaned { recent_keys_of(context.state, id)? } else { Vec::new() };
@@ -321,11 +309,10 @@ fn undo_machine(
         // The keys stay, and an approval pattern may match them by one of these names.
         edit.access.claimed_names.retain(|name| !names.contains(name));
         edit.access.claimed_names.extend(names);
-        edit.access.usage.renames.guesses.iter_mut().for_each(Guess::close);
         if keys.is_empty() {
             life::retire(context, &mut edit, RetiredBy::Undo, "")?;
         }
     }
     edit.finish(context)?;
-    Ok(true)
+    Ok(())
 }

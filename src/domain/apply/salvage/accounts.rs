@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::access::records::departures::freed_after;
 use strongroom_values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
 
 use super::people::revoke;
@@ -10,7 +11,6 @@ use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::people::accounts::{AccessFinder, ENDED_ACCOUNTS_MAX};
 use crate::access::people::leavers::{Disabled, FormerHolder, is_built_in, would_block_staff};
 use crate::access::people::{PERSON_NAMES_MAX, Person};
-use crate::access::records::releases::NameDigest;
 use crate::apply::access::{invitations, leavers, people};
 use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError};
@@ -45,7 +45,7 @@ impl<'a> DisabledAccount<'a> {
         }
         let is_of_person = !names.iter().any(is_built_in);
         for candidate in &names {
-            if let Some(at) = NameDigest::of(candidate).freed_after(rows, mark.since)? {
+            if let Some(at) = freed_after(rows, candidate, mark.since)? {
                 lost.freed.extend(is_of_person.then(|| (candidate.clone(), at)));
                 continue;
             }

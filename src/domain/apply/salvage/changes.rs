@@ -1,16 +1,14 @@
 //! Applies [lost changes](crate::salvage), each through the code of the command that originally made it.
 
+use crate::access::records::departures::freed_after;
 use strongroom_values::ids::{Invalid, is_plain};
 use strongroom_values::refusal::Refusal;
 
 use super::accounts::{DisabledAccount, end_certificates};
-use super::{assignments, devices, machines, misfiled, past, people, policy, renames};
+use super::{assignments, devices, machines, people, policy};
 use crate::access::credentials::revocation::ListRecord;
 use crate::access::people::leavers::FormerHolder;
-use crate::access::records::assignments::EndCause;
 use crate::access::records::control::Control;
-use crate::access::records::releases::NameDigest;
-use crate::access::records::renames::LostRename;
 use crate::access::records::undos::note_lost_undo;
 use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
@@ -39,7 +37,15 @@ pub(in crate::apply) fn apply(
     context.check_role(Operation::Salvage, "bring back lost changes")?;
     check_count("changes", changes.len(), CHANGES_PER_ENTRY_MAX)?;
     let mut outcomes = Vec::with_capacity(changes.len());
+    let mut resumed = 0;
     for lost in changes {
+        if let Change::TiesHeld { user, keys } = &lost.change {
+            // An old node may be stolen, so only an operator's salvage resumes ties.
+            let is_resumed = !is_handed_over && assignments::resume(context, (user, keys), lost.at)?;
+            resumed += u64::from(is_resumed);
+            outcomes.push(if is_resumed { SalvageOutcome::Kept } else { SalvageOutcome::KnownBefore });
+            continue;
+        }
         let mut renamed = machines::under_new_id(context, lost)?;
         // Decisions from before the rename are stored under the old ID.
         if let Some(old) = lost.change.machine()
@@ -51,6 +57,9 @@ pub(in crate::apply) fn apply(
         }
         let outcome = apply_one(context, renamed.as_ref().unwrap_or(lost), is_handed_over);
         outcomes.push(outcome.or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?);
+    }
+    if resumed > 0 {
+        context.audit(AuditEvent::TiesResumed { users: Some(resumed) });
     }
     Ok(Reply::Salvaged(outcomes))
 }
@@ -79,9 +88,6 @@ fn apply_one(
         }
         Change::CertificatesEnded { digest } => {
             !FormerHolder { until: lost.at }.is_news(context.state, *digest)?
-        }
-        Change::KeyMisfiled(key) => {
-            misfiled::wrongly_renamed(context, key, lost.at.min(context.at))?.is_empty()
         }
         _ => false,
     };
@@ -121,10 +127,6 @@ fn apply_one(
     // A reveal has its own audit record with all of this, and its journal entry already prevents duplicates.
     if !matches!(change, Change::Reveal(_)) {
         Subject::Change(lost).decide(context.state, context.at);
-        // Several changes can describe one rename. Only the one that put the record in doubt is audited.
-        if !has_changed && matches!(change, Change::MachineRenamed { .. }) {
-            return Ok(SalvageOutcome::Differs);
-        }
         context.audit(AuditEvent::ChangeSalvaged {
             kind: change.kind().to_owned(),
             about: change.to_string(),
@@ -196,23 +198,12 @@ fn is_overruled(context: &ApplyContext<'_>, lost: &LostChange) -> Result<bool, S
             vec![Subject::Retirement(id)]
         }
         (Change::AssignmentEnded { assignment, .. }, Some(id)) => {
-            // Whoever assigned the computer again did not know that the user had left.
-            if assignments::without_leaver(context, id, assignment)?.is_some() {
-                return Ok(false);
-            }
-            let user = &assignment.user;
-            // An officer who reactivates a retired computer also reinstates its users.
-            let is_retired = matches!(assignment.end, Some((_, EndCause::Retired)));
-            let mut subjects = vec![Subject::Assignment(id, user), Subject::Person(user)];
-            subjects.extend(is_retired.then_some(Subject::Loss(id)));
-            // No undo reinstates an assignment that has expired, or that an officer has ended.
-            subjects.extend(assignment.reversible_end().map(|_| Subject::Users(id)));
-            subjects
+            vec![Subject::Assignment(id, &assignment.user), Subject::Person(&assignment.user)]
         }
         (Change::PersonForgotten { name }, _) => vec![Subject::Person(name)],
         (Change::AccountDisabled { name, mark, .. }, _) => {
             // An account that was enabled after the name became free belongs to the name's next holder.
-            let freed = NameDigest::of(name).freed_after(context.state, mark.since)?;
+            let freed = freed_after(context.state, name, mark.since)?;
             let enabled = Subject::Account(name).decided_at(context.state)?;
             return Ok(enabled > Some(lost.at) && freed.is_none_or(|at| enabled < Some(at)));
         }
@@ -228,7 +219,7 @@ fn is_overruled(context: &ApplyContext<'_>, lost: &LostChange) -> Result<bool, S
 
 fn cost(context: &ApplyContext<'_>, change: &Change) -> Result<Cost, ApplyError> {
     Ok(match change {
-        Change::Reveal(_) | Change::KeyGuarded { .. } => Cost::Records(1),
+        Change::Reveal(_) | Change::KeyGuarded { .. } | Change::MachinePast { .. } => Cost::Records(1),
         Change::Device { device, .. } => devices::cost_of_device(device),
         Change::EnrolmentKeyRevoked { id, with_devices: true } => devices::cost_of_key(context, *id)?,
         Change::PersonRevoked { .. } | Change::NodeRevoked { .. } | Change::AuthorityChanged { .. } => {
@@ -245,7 +236,6 @@ fn cost(context: &ApplyContext<'_>, change: &Change) -> Result<Cost, ApplyError>
         Change::ImportUndone { import } => Cost::Endings(
             context.state.row::<ImportLog>(&import.row_key())?.map_or(1, |log| log.machines.max(1)),
         ),
-        Change::MachinePast(lost) => past::cost(context, lost)?,
         _ => Cost::Endings(1),
     })
 }
@@ -270,9 +260,9 @@ fn reapply(context: &mut ApplyContext<'_>, lost: &LostChange) -> Result<bool, Ap
         Change::InvitationWithdrawn { id } => people::withdraw_invitation(context, *id)?,
         Change::NodeRevoked { id } => people::revoke_node(context, *id, at)?,
         Change::AssignmentEnded { machine, assignment } => {
-            return Ok(assignments::end_assignment(context, machine, assignment)?);
+            return Ok(assignments::end(context, machine, assignment)?);
         }
-        Change::MachinePast(lost) => return past::apply(context, lost),
+        Change::MachinePast { machine, domain } => return machines::store(context, machine, domain, lost.at),
         Change::PersonReleased { name, names, keeps_machines } => {
             people::release(context, (name, names), *keeps_machines, at)?;
         }
@@ -290,10 +280,6 @@ fn reapply(context: &mut ApplyContext<'_>, lost: &LostChange) -> Result<bool, Ap
         Change::KeysInUse { machine, keys, is_lasting } => {
             return Ok(machines::hold_in_use(context, (machine, *is_lasting), keys, at)?);
         }
-        Change::MachineRenamed { from, to, is_taken, keys } => {
-            let rename = LostRename::new((from, to), *is_taken, at);
-            return Ok(renames::note(context, &rename, (lost.first_seen, keys))?);
-        }
         Change::MachinePurged { machine, keys } => {
             return machines::retire_purged(context, machine, keys, at);
         }
@@ -307,7 +293,6 @@ fn reapply(context: &mut ApplyContext<'_>, lost: &LostChange) -> Result<bool, Ap
                 return Ok(true);
             }
         }
-        Change::KeyMisfiled(key) => return Ok(misfiled::apply(context, key, at)?),
         Change::KeyOverruled { key_id, fingerprint } => {
             return Ok(machines::overrule_key(context, *key_id, *fingerprint)?);
         }
@@ -327,7 +312,10 @@ fn reapply(context: &mut ApplyContext<'_>, lost: &LostChange) -> Result<bool, Ap
         // The node has changed the keyring.
         Change::AuthorityChanged { .. } => return Ok(true),
         Change::ImportUndone { import } => note_lost_undo(context.state, *import, at),
-        Change::NodeRemoved { .. } | Change::ListStored { .. } | Change::RecipientRemoved { .. } => {}
+        Change::NodeRemoved { .. }
+        | Change::ListStored { .. }
+        | Change::RecipientRemoved { .. }
+        | Change::TiesHeld { .. } => {}
     }
     Ok(false)
 }
@@ -347,15 +335,10 @@ fn needs_follow_up(context: &ApplyContext<'_>, lost: &LostChange) -> Result<bool
         }
         // Ended assignments contain the name too, and only a scan of all computers finds those.
         Change::PersonForgotten { .. } => true,
-        Change::MachinePurged { machine, keys } => {
-            machines::awaits_purge(context, machine, keys, at)?
-                || renames::is_open(context, machine, machine)?
-        }
+        Change::MachinePurged { machine, keys } => machines::awaits_purge(context, machine, keys, at)?,
         Change::KeyMoved { key_id, .. } => {
             lookup::key(rows, *key_id)?.map_or(Ok(false), |key| holds::awaits_move(context, &key))?
         }
-        Change::KeyMisfiled(key) => misfiled::is_open(context, key, at)?,
-        Change::MachineRenamed { from, to, .. } => renames::is_open(context, from, to)?,
         Change::ImportUndone { import } => {
             let last_step = Subject::Undo(*import).decided_at(rows)?;
             rows.row::<ImportLog>(&import.row_key())?

@@ -1,17 +1,19 @@
 //! Salvages changes of computers and their keys. A change of an unknown computer is skipped, and is sent again after
-//! [the computer has been stored](super::past).
+//! [the computer has been stored](store).
 
 use std::collections::BTreeSet;
 
+use crate::access::Computer;
+use crate::apply::control::endings;
+use crate::apply::machines::machine;
 use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp};
 use strongroom_values::key_state::KeyState;
+use strongroom_values::limits::{TEXT_MAX_BYTES, check_text};
 use strongroom_values::sealed::Fingerprint;
 
-use crate::access::MachineAccess;
 use crate::access::names::{find_by_name, resolve};
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::life::{Loss, RetiredBy};
-use crate::access::records::renames::{LostRename, UNKNOWN_AGE};
 use crate::apply::access::{AccessEdit, access_of, edit, edit_id};
 use crate::apply::keys::copies;
 use crate::apply::keys::refile::{self, Verdict};
@@ -74,8 +76,8 @@ pub(super) fn under_new_id(
     let Some(new) = found.into_iter().min_by_key(|record| record.first_seen) else { return Ok(None) };
     let mut renamed = lost.clone();
     match &mut renamed.change {
-        Change::MachinePast(past) => past.machine = new.id,
-        Change::AssignmentEnded { machine, .. }
+        Change::MachinePast { machine, .. }
+        | Change::AssignmentEnded { machine, .. }
         | Change::MachineLost { machine, .. }
         | Change::MachineRetired { machine, .. } => *machine = new.id,
         _ => {}
@@ -87,6 +89,25 @@ pub(super) fn under_new_id(
 fn has_had_id(context: &ApplyContext<'_>, machine: &MachineId, id: &MachineId) -> Result<bool, StateError> {
     Ok(machine == id
         || lookup::access(context.state, machine)?.is_some_and(|access| access.former_ids.contains(id)))
+}
+
+/// Stores a computer that the cluster lacks, so that its lost revocations still apply when an import or a device brings it back.
+/// Skips one that was purged, released or revoked after the source saw it at `first_seen`. Returns whether it was stored.
+pub(super) fn store(
+    context: &mut ApplyContext<'_>,
+    name: &MachineId,
+    domain: &str,
+    first_seen: Timestamp,
+) -> Result<bool, ApplyError> {
+    check_text("domain", domain, TEXT_MAX_BYTES)?;
+    if find_machine(context, name)?.is_some()
+        || Subject::Enrolment(name).decided_at(context.state)? > Some(first_seen)
+    {
+        return Ok(false);
+    }
+    let id = machine::resolve_and_note(context, name, "")?;
+    machine::note_machine(context, None, &id)?;
+    Ok(machine::note_domain(context, &id, domain).map(|()| true)?)
 }
 
 /// Marks the active ones of `keys` as disclosed at the time `at`. Returns whether there were any.
@@ -117,10 +138,11 @@ pub(super) fn mark_lost(
     let lost_at = loss.at.min(context.at);
     let last_report = loss.last_report.map(|(at, was_encrypted)| (at.min(lost_at), was_encrypted));
     let clamped = Loss { at: lost_at, reason: loss.reason.clone(), last_report };
-    if MachineAccess::read(context.state, &machine, context.at)?.life.loss.is_none() {
+    if Computer::read(context.state, &machine.id)?.row.life.loss.is_none() {
         edit(context, &machine, |access| access.life.loss = Some(clamped))?;
         let (reason, was_encrypted) =
             (loss.reason.clone(), last_report.map(|(_, was_encrypted)| was_encrypted));
+        endings::end_reveals_of(context, &machine.id)?;
         context.audit(AuditEvent::MachineLost { machine: machine.id, lost_at, reason, was_encrypted });
     }
     Ok(())
@@ -150,16 +172,18 @@ pub(super) fn retire(
     check_optional_reason(reason)?;
     let Some(machine) = unused_since(context, name, at)? else { return Ok(false) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    let holds_all = purged.is_some()
-        || edit.access.life.retirement().is_none()
-        || edit.access.usage.renames.joined_at > Some(at);
+    let holds_all =
+        purged.is_some() || edit.access.life.retirement().is_none() || edit.access.life.last_key_at > at;
     let mut has_changed = false;
     life::retire(context, &mut edit, cause, reason)?;
     edit.finish(context)?;
     for key in first_keys_of(context.state, &machine.id, KEYS_PER_MACHINE_MAX)? {
         if purged.is_some_and(|keys| keys.contains(&key.id)) {
             has_changed |= holds::lift(context, key.id)?.is_some();
-        } else if holds_all || key.escrowed_at > at {
+        } else if holds_all
+            || key.escrowed_at > at
+            || Subject::Filing(key.id).decided_at(context.state)? > Some(at)
+        {
             has_changed |= holds::hold(context, &key)?;
         }
     }
@@ -167,7 +191,7 @@ pub(super) fn retire(
 }
 
 /// Salvages a purge as a retirement. The keys stay, because no disk can prove that two officers agreed. A separate
-/// change revokes the device. The purge freed the computer's name, as a rename does. Returns whether anything changed.
+/// change revokes the device.  Returns whether anything changed.
 pub(super) fn retire_purged(
     context: &mut ApplyContext<'_>,
     name: &MachineId,
@@ -175,9 +199,7 @@ pub(super) fn retire_purged(
     at: Timestamp,
 ) -> Result<bool, ApplyError> {
     let why = (RetiredBy::Officer, "it was purged in a history that the cluster has lost");
-    let has_changed = awaits_purge(context, name, keys, at)? && retire(context, name, why, at, Some(keys))?;
-    let freed = LostRename::new((name, name), false, at);
-    Ok(super::renames::note(context, &freed, (Some(UNKNOWN_AGE), keys))? || has_changed)
+    Ok(awaits_purge(context, name, keys, at)? && retire(context, name, why, at, Some(keys))?)
 }
 
 /// [Protects from a purge](holds) those `keys` of `home` that the cluster has on another computer, or on one that it
@@ -311,12 +333,11 @@ pub(super) fn await_move(
     key: &KeyRecord,
     home: Option<&MachineId>,
 ) -> Result<(), StateError> {
-    let id = key.id;
+    let (id, now) = (key.id, context.at);
     holds::hold_for(context, id, home)?;
     edit_id(context, &key.machine, |access| {
-        access.forget_proofs_of(id);
+        access.note_key_gone(id, (now, None));
         access.withhold(&[id]);
-        access.usage.renames.doubt_keys(&[id]);
     })
 }
 

@@ -21,13 +21,11 @@ mod assignments;
 pub(super) mod changes;
 mod devices;
 mod machines;
-mod misfiled;
-mod past;
 mod people;
 mod policy;
-mod renames;
 
-use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use crate::access::records::assignments::{AssignedBy, Assignment, Imports};
+use strongroom_values::ids::{Invalid, KeyId, MachineId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
 use strongroom_values::sealed;
@@ -37,10 +35,7 @@ use super::access::AccessEdit;
 use super::keys::{capacity, copies, escrow, refile, rotation};
 use super::machines::{holds, machine};
 use super::{ApplyContext, ApplyError, check_count};
-use crate::access::MachineAccess;
-use crate::access::matching::sources::renames_of;
 use crate::access::names::domain_by;
-use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
 use crate::apply::machines::imports::claim_salvaged;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::cluster::KeyringRecord;
@@ -131,19 +126,8 @@ fn presence(
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn salvaged(rows: &dyn Rows, key: KeyRecord) -> Result<SalvagedKey, StateError> {
-    let mut seen = Vec::new();
-    // Leave out the users if an import's guess has linked this computer to another name: undoing that import would not
-    // find them after the salvage.
-    let is_guessed =
-        renames_of(rows, &key.machine)?.guesses.iter().any(|guess| guess.is_open() && guess.is_used());
-    if let Some(machine) = lookup::machine(rows, &key.machine)?.filter(|_| !is_guessed) {
-        // Salvaged users get all keys of the computer, so users who had only the keys of their own device are left out,
-        // and must sign in again.
-        let mut access = MachineAccess::read(rows, &machine, lookup::heads(rows)?.last_stamp)?;
-        access.assignments.retain(|assignment| assignment.source.device().is_none());
-        seen = access.users();
-        seen.drain(..seen.len().saturating_sub(USERS_PER_MACHINE_MAX));
-    }
+    let mut seen = lookup::access(rows, &key.machine)?.map(|access| access.people()).unwrap_or_default();
+    seen.drain(..seen.len().saturating_sub(USERS_PER_MACHINE_MAX));
     Ok(SalvagedKey { seen, ..SalvagedKey::without_users(rows, key)? })
 }
 
@@ -295,7 +279,7 @@ fn store_and_audit(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Re
 
 /// Stores a salvaged key with its computer and users. The key is withheld, because it may belong to another disk.
 fn store(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result<(), StateError> {
-    let SalvagedKey { key, history, instead_of, .. } = salvaged;
+    let SalvagedKey { key, history, instead_of, seen } = salvaged;
     let (existing, now) = (lookup::machine(context.state, &key.machine)?, context.at);
     let (mut edit, is_new) = (AccessEdit::of(context, &key.machine, existing.as_ref())?, existing.is_none());
     let machine = put_key(context, salvaged, existing)?;
@@ -307,18 +291,11 @@ fn store(context: &mut ApplyContext<'_>, salvaged: &SalvagedKey) -> Result<(), S
     if is_new {
         note_domain(context, key)?;
     }
-    if !is_new {
-        // The key's time does not show whether a lost rename moved it to this ID.
-        edit.access.usage.renames.joined_at = Some(now);
-    }
     edit.access.withhold(&[key.id]);
-    // On an existing computer, the salvaged users would get its other keys too.
-    for (user, at) in users_until(salvaged, now).filter(|_| is_new) {
-        let users = &[user];
-        edit.access.note_users(
-            ReportedSignIn { device: None, users, at, call: Call::LateReport, is_of_agent: false },
-            at,
-        );
+    // The source is not trusted, so its users are only proposals.
+    for (user, at) in seen.iter().filter(|_| is_new) {
+        let source = AssignedBy::Import { imports: Imports::default(), object: None };
+        edit.access.assignments.push(Assignment::new(user.clone(), source, now.min(*at)));
     }
     edit.access.request_volume_check();
     edit.access.life.restart_purge_wait(now);
@@ -354,11 +331,6 @@ fn put_key(
     let owed = [machine.rotation_owed_since, rotation::rotation_due_since(context, &machine)?];
     machine.rotation_owed_since = owed.into_iter().flatten().min();
     Ok(machine)
-}
-
-/// The users that came with a key, each with a time that is not after `now`.
-fn users_until(salvaged: &SalvagedKey, now: Timestamp) -> impl Iterator<Item = (UserName, Timestamp)> {
-    salvaged.seen.iter().map(move |(user, at)| (user.clone(), (*at).min(now)))
 }
 
 /// Stores the domain from the certificate of the agent that escrowed `key`. Otherwise a computer with the same name in

@@ -1,10 +1,11 @@
 //! Salvages revocations of people and nodes. Each spares access that was granted after it.
 
+use crate::access::Computer;
+use crate::access::records::departures;
 use strongroom_values::ids::{
     ClusterId, DeviceId, Identity, NodeId, RequestId, Timestamp, UserName, person_of,
 };
 
-use crate::access::MachineAccess;
 use crate::access::credentials::invitations::{
     INVITATIONS_MAX, InvitationRecord, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord, is_meant,
 };
@@ -12,7 +13,6 @@ use crate::access::credentials::scope::Scope;
 use crate::access::credentials::setup::profiles_of_setup;
 use crate::access::credentials::source::SessionGeneration;
 use crate::access::people::{Person, UserNames};
-use crate::access::records::releases;
 use crate::apply::access::invitations::{self, end_access, is_token_of};
 use crate::apply::access::{leavers, people};
 use crate::apply::control::endings;
@@ -165,19 +165,20 @@ pub(super) fn release(
     keeps_machines: bool,
     at: Timestamp,
 ) -> Result<(), StateError> {
-    let is_new_release = !keeps_machines
-        && releases::note_late(context.state, names, at, (releases::FoundBy::Salvage, context.at))?;
+    let is_new_release = !keeps_machines && departures::note_left(context.state, names, at)?;
     let is_bound = |person: &Person| person.binding.as_ref().is_some_and(|binding| binding.at < at);
     if let Some(person) = Person::named(context.state, name)?.filter(is_bound) {
         let remaining = people::remaining_name(Some(&person), name);
         leavers::revoke_blocked_certificates(context, &person, names)?;
-        releases::note_freed(context.state, names, at);
+        departures::note_freed(context.state, names, at);
         people::remove_names(context, person, names, remaining)?;
     } else if !is_new_release {
         return Ok(());
     }
     if is_new_release {
-        super::past::end_leaver(context, names, at)?;
+        // A source may have named the leaver again since the restore.
+        departures::note_left(context.state, names, context.at)?;
+        departures::note_freed(context.state, names, at);
     }
     // If this salvage is itself lost later, only this audit record has the names.
     context.audit(AuditEvent::PersonReleased { name: name.clone(), names: names.to_vec(), machines: 0 });
@@ -196,11 +197,8 @@ pub(super) fn forget(
     let (rows, mut machines) = (machines_of(context, &names, REFILED_PER_ENTRY_MAX)?, Vec::new());
     for row in &rows {
         let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
-        let access = MachineAccess::read(context.state, &machine, context.at)?;
-        if access
-            .current()
-            .all(|assignment| !names.contains(&assignment.user) || assignment.rights_from <= at)
-        {
+        let access = Computer::read(context.state, &machine.id)?.row;
+        if access.current().all(|assignment| !assignment.is_called(&names) || assignment.first <= at) {
             machines.push(machine.id);
         }
     }
@@ -213,7 +211,7 @@ pub(super) fn forget(
     }
     let Some(person) = person else { return Ok(()) };
     leavers::revoke_blocked_certificates(context, &person, &names)?;
-    releases::note_freed(context.state, &names, at);
+    departures::note_freed(context.state, &names, at);
     people::delete(context, person)
 }
 

@@ -137,7 +137,7 @@ impl HeldLists {
             return refused(refusal);
         }
         let members = situation.source.members(rows)?;
-        let Some(keys) = granted.covered(rows, (&policy, &members), &page.keys, at)? else {
+        let Some(keys) = granted.covered(rows, (&policy, &members), &page.keys)? else {
             return refused(many::changed());
         };
         let approval = Some(granted.request.id);

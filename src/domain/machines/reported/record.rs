@@ -8,7 +8,7 @@
 use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{MachineId, Timestamp, UserName};
+use strongroom_values::ids::{MachineId, Timestamp};
 
 use super::contact::LastReport;
 use super::facts::MachineReport;
@@ -162,11 +162,6 @@ impl<'a> ReportMerger<'a> {
         record.since = last.run.at;
         Ok(merged)
     }
-}
-
-/// The users of a report of the time `at`. Each was seen a millisecond before the next, so that their order is kept.
-pub(crate) fn in_order(users: &[UserName], at: Timestamp) -> impl Iterator<Item = (&UserName, Timestamp)> {
-    users.iter().zip((0..users.len() as u64).rev().map(move |before| Timestamp(at.0.saturating_sub(before))))
 }
 
 row!(ComplianceRecord, Compliance, |record| record.report.machine.row_key(), of report.machine);

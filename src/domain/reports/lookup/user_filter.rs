@@ -1,10 +1,12 @@
 //! The part of a search that concerns people: it finds only keys that the named user may have, and the end user who
 //! asks.
 
+use crate::access::Computer;
+use crate::access::records::assignments::Assignment;
+use crate::access::ties::account::Account;
 use strongroom_values::ids::{Timestamp, UserName};
 
 use super::Query;
-use crate::access::computer::facts::ComputerFacts;
 use crate::access::people::UserNames;
 use crate::keys::rotation::MachineKeyState;
 use crate::machines::MachineRecord;
@@ -17,10 +19,12 @@ pub(super) struct UserFilter {
     own: Option<UserNames>,
     /// An end user who names somebody else must not learn who else uses a machine.
     names_another: bool,
+    /// Both of them, for the rule of ties.
+    accounts: Vec<Account>,
     /// The time of the search; `None` if assignments do not matter.
     at: Option<Timestamp>,
     /// The access of the machine whose keys are being read.
-    access: Option<ComputerFacts>,
+    access: Option<Computer>,
 }
 
 impl UserFilter {
@@ -31,7 +35,13 @@ impl UserFilter {
         let names_another =
             own.as_ref().zip(query.user.as_ref()).is_some_and(|(own, user)| !own.contains(user));
         let names_user = asked.is_some() || own.is_some();
-        Ok(Self { asked, own, names_another, at: names_user.then_some(at), access: None })
+        let accounts = query
+            .user
+            .iter()
+            .chain(&query.seen_by)
+            .map(|user| Account::named(rows, user))
+            .collect::<Result<_, _>>()?;
+        Ok(Self { asked, own, names_another, accounts, at: names_user.then_some(at), access: None })
     }
 
     pub fn asked_names(&self) -> Vec<UserName> {
@@ -54,11 +64,11 @@ impl UserFilter {
         let Some(at) = self.at else { return Ok(true) };
         let access = match self.access.take().filter(|access| access.machine == machine.id) {
             Some(access) => access,
-            None => ComputerFacts::read(rows, machine, at)?,
+            None => Computer::read(rows, &machine.id)?,
         };
         let mut admits = true;
-        for names in self.people() {
-            admits = admits && access.cause(rows, names, key)?.gives_key();
+        for account in &self.accounts {
+            admits = admits && access.reason(rows, account, &key.key, at)?.gives_key();
         }
         self.access = Some(access);
         Ok(admits)
@@ -72,7 +82,7 @@ impl UserFilter {
 
     /// The name under which the machine of the last admitted key has the person of the query, if its list has another.
     pub fn name_on_machine(&self, asked_only: bool) -> Option<UserName> {
-        let mut names = self.access.iter().flat_map(|access| access.current()).map(|own| &own.user);
+        let mut names = self.access.iter().flat_map(|access| access.current()).flat_map(Assignment::names);
         names.find(|user| self.may_name(user, asked_only)).cloned()
     }
 

@@ -381,7 +381,7 @@ impl<'a> Search<'a> {
     }
 
     fn is_used_by(&self, machine: &MachineRecord, names: &UserNames) -> Result<bool, StateError> {
-        Ok(Computer::read(self.rows, machine, self.at)?.has_user(names))
+        Ok(Computer::read(self.rows, &machine.id)?.has_user(names))
     }
 
     fn keys_of(&self, id: &MachineId, user: Option<UserName>) -> Result<Vec<FoundKey>, LookupError> {

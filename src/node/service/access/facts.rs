@@ -10,7 +10,7 @@ use strongroom_domain::access::people::leavers::Disabled;
 use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::access::{Cause, ComputerFacts, MachineAccess, approvals};
+use strongroom_domain::access::{Computer, MachineAccess, approvals};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
@@ -44,7 +44,7 @@ pub(in crate::service) fn machine(
     at: Timestamp,
 ) -> Result<Option<MachineFacts>, StateError> {
     let Some(machine) = lookup::machine(rows, id)? else { return Ok(None) };
-    let (access, policy) = (ComputerFacts::read(rows, &machine, at)?, lookup::policy(rows)?);
+    let (access, policy) = (Computer::read(rows, &machine.id)?, lookup::policy(rows)?);
     let mut keys = recent_keys_of(rows, id)?;
     keys.order_by_key(|known| Reverse(known.key.position));
     let unproved = access.unproved_keys(&keys);
@@ -57,7 +57,7 @@ pub(in crate::service) fn machine(
     let key_facts = |known: &MachineKeyState| -> Result<KeyFacts, StateError> {
         let id = known.key.id;
         let stands_for = KeySources::read(rows, id)?.stands_for;
-        let holders = access.holders(rows, known)?.into_iter();
+        let holders = access.holders(rows, &known.key, at)?.into_iter();
         let users: BTreeSet<String> =
             holders.filter_map(|own| shown_names.get(&own.user.folded())).map(ToString::to_string).collect();
         Ok(KeyFacts {
@@ -77,7 +77,7 @@ pub(in crate::service) fn machine(
             on_clone: known.key.state != KeyState::Retired && access.used_again(at).any(|key| key == id),
         })
     };
-    let (people, problems) = reasons::facts(rows, (&access, &policy.domains), &people, &keys)?;
+    let (people, problems) = reasons::facts(rows, (&access, at), &people, &keys)?;
     let oldest_key = access.current_keys(&keys).map(|known| known.key.escrowed_at).min();
     let guarded = PatternSet::new(policy.approval_patterns());
     let split = SplitRecord::find(rows, id)?;
@@ -163,7 +163,7 @@ fn devices(rows: &dyn Rows, access: &MachineAccess) -> Result<Vec<DeviceFacts>, 
     Ok(devices)
 }
 
-pub(super) fn person(rows: &dyn Rows, name: &UserName, at: Timestamp) -> Result<PersonFacts, StateError> {
+pub(super) fn person(rows: &dyn Rows, name: &UserName) -> Result<PersonFacts, StateError> {
     let (person, names) = (Person::named(rows, name)?, UserNames::in_force(rows, name)?);
     let mut machines = BTreeSet::new();
     for name in names.iter() {
@@ -172,7 +172,7 @@ pub(super) fn person(rows: &dyn Rows, name: &UserName, at: Timestamp) -> Result<
     }
     let mut assignments = Vec::new();
     for id in machines.iter().take(LISTED_MAX) {
-        let computer = ComputerFacts::read(rows, &rows.required(&id.row_key())?, at)?;
+        let computer = Computer::read(rows, id)?;
         if computer.has_user(&names) {
             assignments
                 .extend(computer.current().filter(|own| names.have(own)).map(|own| assignment(id, own)));
@@ -203,16 +203,20 @@ pub(super) fn person(rows: &dyn Rows, name: &UserName, at: Timestamp) -> Result<
 /// One page of the users who do not get all current keys of a machine that has named them.
 pub(super) fn lapsed(rows: &dyn Rows, after: &str, at: Timestamp) -> Result<ListLapsedResponse, StateError> {
     let page: Vec<MachineRecord> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
-    let (mut assignments, domains) = (Vec::new(), lookup::policy(rows)?.domains);
+    let mut assignments = Vec::new();
     for machine in page.iter().filter(|machine| !machine.users.is_empty()) {
-        let (computer, keys) = (ComputerFacts::read(rows, machine, at)?, keys_of(rows, machine)?);
+        let (computer, keys) = (Computer::read(rows, &machine.id)?, keys_of(rows, machine)?);
         let keys = Vec::from_iter(computer.current_keys(&keys));
         for person in Assignee::all(&computer) {
             let mut own =
                 Vec::from_iter(computer.assignments.iter().filter(|own| person.is_called(&own.user)));
-            let answers = || person.answers(rows, (&computer, &domains), &keys);
+            let answers = || person.answers(rows, (&computer, at), &keys);
             if own.iter().all(|own| own.end.is_some()) {
-                own.retain(|own| matches!(own.end, Some((_, EndCause::Lapsed))));
+                // A visitor never had a key to lose.
+                own.retain(|own| {
+                    matches!(own.end, Some((_, EndCause::Lapsed)))
+                        && !(own.source.is_device() && own.ties.is_empty())
+                });
                 // Intune's UPN lapses if the agent reports the same person under her account name.
                 if !own.is_empty() && answers()?.iter().any(|(_, cause)| cause.gives_key()) {
                     continue;
@@ -220,10 +224,6 @@ pub(super) fn lapsed(rows: &dyn Rows, after: &str, at: Timestamp) -> Result<List
             } else {
                 let is_listed = lacks_key(&answers()?);
                 own.retain(|own| is_listed && own.end.is_none());
-            }
-            // Each name of an account has an assignment of its own.
-            if own.iter().any(|own| own.user == *person.name) {
-                own.retain(|own| own.user == *person.name);
             }
             assignments.extend(own.into_iter().map(|own| assignment(&machine.id, own)));
         }
@@ -233,11 +233,15 @@ pub(super) fn lapsed(rows: &dyn Rows, after: &str, at: Timestamp) -> Result<List
 }
 
 /// Whether a current user lacks a key that they may need.
-fn lacks_key(answers: &[(&MachineKeyState, Cause)]) -> bool {
+fn lacks_key(answers: &[(&MachineKeyState, Reason)]) -> bool {
     let has_own = answers.iter().any(|(_, cause)| cause.gives_key());
-    answers.iter().any(|(_, cause)| match cause.reason() {
-        Reason::OtherInstallation => !has_own,
-        Reason::NeverUser | Reason::Disabled | Reason::Removable => false,
+    answers.iter().any(|(_, cause)| match cause {
+        Reason::OtherKey => !has_own,
+        Reason::NeverUser
+        | Reason::Disabled
+        | Reason::Removable
+        | Reason::ManyComputers
+        | Reason::TooFewDays => false,
         other => !other.gives_key(),
     })
 }

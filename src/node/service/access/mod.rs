@@ -8,21 +8,22 @@ mod problems;
 mod reasons;
 mod unassigned;
 
+use strongroom_domain::access::Computer;
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::access::names::find_by_name;
-use strongroom_domain::access::people::{Person, UserNames};
+use strongroom_domain::access::people::Person;
 use strongroom_domain::access::records::devices::TrustLevel;
-use strongroom_domain::access::records::releases::may_return;
-use strongroom_domain::access::{Cause, Computer};
+use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::access::ties::suspension::Suspension;
 use strongroom_domain::command::correction::Correction;
 use strongroom_domain::command::{Action, Command, Reply};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
-    ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
-    ShowPersonRequest,
+    ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ResumeTiesRequest,
+    ResumeTiesResponse, ShowMachineRequest, ShowPersonRequest,
 };
 use strongroom_util::shell;
 use strongroom_values::ids::{DeviceId, Invalid, LOCAL_DOMAIN, MachineId, UserName};
@@ -87,9 +88,7 @@ impl Service {
             }
             Action::Correct(correction)
         } else if let Some(change) = self.change_of(&id, &change, &target)? {
-            let is_added = matches!(change, MachineChange::AddUser(_));
-            let name = if is_added { self.name_as_typed(&machine, &id)? } else { id.clone() };
-            Action::Access(AccessAction::Change(name, change))
+            Action::Access(AccessAction::Change(id.clone(), change))
         } else {
             let facts = self.machine_facts(Members::default(), id.clone()).await?;
             return facts.ok_or_else(|| unknown_machine(&id));
@@ -121,7 +120,7 @@ impl Service {
         &self,
         machine: MachineId,
         user: UserName,
-    ) -> Result<Option<Cause>, ServiceError> {
+    ) -> Result<Option<Reason>, ServiceError> {
         Ok(self.read_state(move |view| Ok(reasons::of_user(view, &machine, &user, now())?)).await?)
     }
 
@@ -146,12 +145,8 @@ impl Service {
         }
         let name = meant?;
         let facts = self.person_facts(members, name.clone()).await?;
-        // The portal releases a name on this page.
         if facts.assignments.is_empty()
             && facts.names.iter().all(|name| ["", "policy"].contains(&name.source.as_str()))
-            && !self
-                .read_state(move |view| Ok(may_return(view, UserNames::in_force(view, &name)?.iter())?))
-                .await?
         {
             return Err(ServiceError::not_found(format!(
                 "no user named {} is known, and no computer is assigned to that name",
@@ -175,6 +170,20 @@ impl Service {
         let command = caller.command(request, Action::Access(action));
         while self.commit_and_wait(&command).await?.reply == Reply::Unfinished {}
         Ok(self.person_facts(Members::default(), name).await?)
+    }
+
+    /// Resumes all ties that a restore has suspended.
+    pub async fn resume_ties(
+        &self,
+        caller: &Caller,
+        request: ResumeTiesRequest,
+    ) -> Result<ResumeTiesResponse, ServiceError> {
+        self.authorize_change(caller, Operation::ChangeAssignments).await?;
+        let were_suspended = Suspension::since(&self.node.view()?)?.is_some();
+        let command =
+            caller.command(wire::request_id(&request.request_id)?, Action::Access(AccessAction::ResumeTies));
+        self.commit_and_wait(&command).await?;
+        Ok(ResumeTiesResponse { were_suspended })
     }
 
     /// Stores which names belong to one person. Each person is answered separately.
@@ -253,14 +262,6 @@ impl Service {
         }
     }
 
-    /// `typed` if apply finds exactly the machine `id` by it, and otherwise `id`. The typed name tells which of two computers
-    /// of one machine an officer means.
-    fn name_as_typed(&self, typed: &str, id: &MachineId) -> Result<MachineId, ServiceError> {
-        let (typed, view) = (MachineId::called(typed)?, self.node.view()?);
-        let is_found = matches!(find_by_name(&view, &typed)?.as_slice(), [only] if only == id);
-        Ok(if is_found { typed } else { id.clone() })
-    }
-
     /// The device whose id begins with `typed`, or the only unproved one if `typed` is empty. `None` if no
     /// device is unproved and one is `wanted` already, as after a retry or in a repeated list.
     fn meant_device(
@@ -271,7 +272,7 @@ impl Service {
     ) -> Result<Option<DeviceId>, ServiceError> {
         let view = self.node.view()?;
         let known = lookup::machine(&view, machine)?;
-        let access = known.map(|known| Computer::read(&view, &known, now())).transpose()?;
+        let access = known.map(|known| Computer::read(&view, &known.id)).transpose()?;
         let devices = access.iter().flat_map(|access| &access.devices);
         let devices: Vec<_> = devices.map(|device| (device.id, device.standing)).collect();
         if typed.is_empty() {
@@ -329,7 +330,7 @@ impl Service {
     }
 
     async fn person_facts(&self, members: Members, name: UserName) -> Result<PersonFacts, NodeError> {
-        self.read_state(move |view| Ok(facts::person(&members.over(view), &name, now())?)).await
+        self.read_state(move |view| Ok(facts::person(&members.over(view), &name)?)).await
     }
 }
 

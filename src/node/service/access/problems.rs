@@ -1,8 +1,9 @@
 //! The problems of a computer that an officer should resolve. There are three [kinds](Problem).
 
+use strongroom_domain::access::Computer;
 use strongroom_domain::access::records::devices::TrustLevel;
 use strongroom_domain::access::records::drives::is_data_drive;
-use strongroom_domain::access::{Cause, Computer, Problem};
+use strongroom_domain::access::records::reason::{Problem, Reason};
 use strongroom_domain::keys::lookup::origin;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::state::{Rows, StateError};
@@ -22,40 +23,31 @@ pub(super) fn of(
     answers: &[Answer<'_>],
 ) -> Result<Vec<AccessProblem>, StateError> {
     let disputed = keys.iter().filter(|known| known.key.state == KeyState::Disputed);
-    let mut found: Vec<(Cause, Option<KeyId>)> =
-        disputed.map(|known| (Cause::ConflictingKey, Some(known.key.id))).collect();
-    // These two kinds are a problem whoever is refused. A former user who is refused is none.
-    let is_about_key_or_device =
-        |cause: &Cause| cause.problem().is_some_and(|problem| problem != Problem::NoConfirmedUser);
-    let refused = answers.iter().filter(|(_, cause)| is_about_key_or_device(cause));
-    found.extend(refused.map(|(known, cause)| (*cause, Some(known.key.id))));
+    let problem = |kind: Problem, cause: &str, key: Option<KeyId>, step: Step| AccessProblem {
+        kind: kind.code().to_owned(),
+        cause: cause.to_owned(),
+        key_id: key.map(|id| id.to_string()).unwrap_or_default(),
+        next_step: step.sentence(),
+    };
+    let of_key = |cause: Reason, key: KeyId| {
+        Some(problem(cause.problem()?, cause.cause(), Some(key), Step::after(cause)?))
+    };
+    let mut problems =
+        Vec::from_iter(disputed.take(1).filter_map(|known| of_key(Reason::Disputed, known.key.id)));
     let has_unverified_device = computer.devices.iter().any(|device| device.standing == TrustLevel::Unproved);
     if has_unverified_device || !computer.unproved_keys(keys).is_empty() {
-        found.push((Cause::UnverifiedDevice, None));
+        problems.push(problem(
+            Problem::UnverifiedDevice,
+            Problem::UnverifiedDevice.code(),
+            None,
+            Step::ACCEPT_DEVICE,
+        ));
     }
     if let Some(id) = key_that_needs_a_user(rows, computer, keys)?.map(|current| current.key.id) {
         let mut causes = answers.iter().filter(|(known, _)| known.key.id == id).map(|(_, cause)| *cause);
-        if !causes.clone().any(Cause::gives_key) {
-            found.push((
-                causes.find(|cause| cause.problem().is_some()).unwrap_or(Cause::NoAssignment),
-                Some(id),
-            ));
-        }
-    }
-
-    let mut problems: Vec<AccessProblem> = Vec::new();
-    for (cause, key_id) in found {
-        let Some((problem, next_step)) = cause.problem().zip(Step::after(cause).map(Step::sentence)) else {
-            continue;
-        };
-        if problems.iter().all(|listed| listed.next_step != next_step) {
-            let key_id = key_id.map(|id| id.to_string()).unwrap_or_default();
-            problems.push(AccessProblem {
-                kind: problem.code().to_owned(),
-                cause: cause.code().to_owned(),
-                key_id,
-                next_step,
-            });
+        if !causes.clone().any(Reason::gives_key) {
+            problems
+                .extend(of_key(causes.find(|cause| cause.problem().is_some()).unwrap_or(Reason::NoUser), id));
         }
     }
     Ok(problems)

@@ -1,13 +1,13 @@
-//! Why the people of a machine do or do not get its keys. [`ComputerFacts::cause`] decides; this module chooses the keys to ask about.
+//! Why the people of a machine do or do not get its keys. The rule of ties decides; this module chooses the keys to ask about.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use strongroom_domain::access::people::UserNames;
+use strongroom_domain::access::Computer;
 use strongroom_domain::access::records::drives::is_data_drive;
-use strongroom_domain::access::{Cause, ComputerFacts};
+use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::access::ties::account::Account;
 use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
-use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{AccessProblem, KeyAnswer, UserFacts};
@@ -30,12 +30,12 @@ pub(super) struct Assignee<'a> {
 }
 
 /// The answer for one key.
-pub(super) type Answer<'k> = (&'k MachineKeyState, Cause);
+pub(super) type Answer<'k> = (&'k MachineKeyState, Reason);
 
 impl<'a> Assignee<'a> {
     /// Each person once: the current users first, and then those who were seen last.
-    pub fn all(computer: &'a ComputerFacts) -> Vec<Self> {
-        let mut assignments = Vec::from_iter(&computer.assignments);
+    pub fn all(computer: &'a Computer) -> Vec<Self> {
+        let mut assignments = Vec::from_iter(computer.assignments.iter());
         assignments.order_by_key(|own| (own.end.is_some(), Reverse(own.last)));
         let (mut people, mut places) = (Vec::<Self>::new(), BTreeMap::new());
         for own in assignments {
@@ -44,8 +44,10 @@ impl<'a> Assignee<'a> {
                 people.push(Self { name, other_names: Vec::new() });
                 people.len() - 1
             });
-            if !people[place].is_called(&own.user) {
-                people[place].other_names.push(&own.user);
+            for name in own.names() {
+                if !people[place].is_called(name) {
+                    people[place].other_names.push(name);
+                }
             }
         }
         people
@@ -59,15 +61,15 @@ impl<'a> Assignee<'a> {
     pub fn answers<'k>(
         &self,
         rows: &dyn Rows,
-        (computer, domains): (&ComputerFacts, &Domains),
+        (computer, at): (&Computer, Timestamp),
         keys: &[&'k MachineKeyState],
     ) -> Result<Vec<Answer<'k>>, StateError> {
-        let mut answers = Vec::from_iter(keys.iter().map(|key| (*key, Cause::NoAssignment)));
+        let mut answers = Vec::from_iter(keys.iter().map(|key| (*key, Reason::NoUser)));
         for name in [self.name].into_iter().chain(self.other_names.iter().copied()) {
-            let names = UserNames::of(rows, domains, name)?;
+            let account = Account::named(rows, name)?;
             for (key, known) in answers.iter_mut().filter(|(_, known)| !known.gives_key()) {
-                let cause = computer.cause(rows, &names, key)?;
-                if cause.gives_key() || *known == Cause::NoAssignment {
+                let cause = computer.reason(rows, &account, &key.key, at)?;
+                if cause.gives_key() || *known == Reason::NoUser {
                     *known = cause;
                 }
             }
@@ -79,7 +81,7 @@ impl<'a> Assignee<'a> {
 /// The facts about `people`, and the problems that keep keys from them. `keys` are those of their computer.
 pub(super) fn facts(
     rows: &dyn Rows,
-    (computer, domains): (&ComputerFacts, &Domains),
+    (computer, at): (&Computer, Timestamp),
     people: &[Assignee<'_>],
     keys: &[MachineKeyState],
 ) -> Result<(Vec<UserFacts>, Vec<AccessProblem>), StateError> {
@@ -88,14 +90,14 @@ pub(super) fn facts(
         key_id: known.key.id.to_string(),
         volume: known.key.volume.to_string(),
         gets_key: cause.gives_key(),
-        reason: cause.reason().code().to_owned(),
-        text: cause.reason().to_string(),
+        reason: cause.code().to_owned(),
+        text: cause.to_string(),
         explanation: key_cause::explanation(cause),
-        cause: cause.code().to_owned(),
+        cause: cause.cause().to_owned(),
     };
     let (mut facts, mut all_answers) = (Vec::new(), Vec::new());
     for person in people.iter().take(PEOPLE_MAX) {
-        let answers = person.answers(rows, (computer, domains), &explained)?;
+        let answers = person.answers(rows, (computer, at), &explained)?;
         all_answers.extend(answers.iter().copied());
         let main = main_answer(&answers);
         let gets_key = main.is_some_and(|(_, cause)| cause.gives_key());
@@ -116,16 +118,16 @@ pub(in crate::service) fn of_user(
     machine: &MachineId,
     user: &UserName,
     at: Timestamp,
-) -> Result<Option<Cause>, StateError> {
+) -> Result<Option<Reason>, StateError> {
     let Some(machine) = lookup::machine(rows, machine)? else { return Ok(None) };
-    let (computer, keys) = (ComputerFacts::read(rows, &machine, at)?, recent_keys_of(rows, &machine.id)?);
-    let (person, domains) = (Assignee { name: user, other_names: Vec::new() }, lookup::policy(rows)?.domains);
-    let answers = person.answers(rows, (&computer, &domains), &keys_to_explain(&computer, &keys))?;
+    let (computer, keys) = (Computer::read(rows, &machine.id)?, recent_keys_of(rows, &machine.id)?);
+    let person = Assignee { name: user, other_names: Vec::new() };
+    let answers = person.answers(rows, (&computer, at), &keys_to_explain(&computer, &keys))?;
     Ok(main_answer(&answers).map(|(_, cause)| cause))
 }
 
 /// The current keys of fixed drives. If there is none, the newest key of such a drive stands in.
-fn keys_to_explain<'k>(computer: &ComputerFacts, keys: &'k [MachineKeyState]) -> Vec<&'k MachineKeyState> {
+fn keys_to_explain<'k>(computer: &Computer, keys: &'k [MachineKeyState]) -> Vec<&'k MachineKeyState> {
     let is_fixed =
         |known: &&MachineKeyState| known.key.kind.opens_volume() && !known.key.volume.is_removable();
     let current = Vec::from_iter(computer.current_keys(keys).filter(is_fixed));

@@ -1,6 +1,9 @@
 //! The computers in use whose current key goes to nobody. Their users will be refused until an officer assigns them.
 
-use strongroom_domain::access::{Cause, ComputerFacts, Problem};
+use strongroom_domain::access::Computer;
+use strongroom_domain::access::records::reason::{Problem, Reason};
+use strongroom_domain::access::ties::SIGN_IN_DAYS;
+use strongroom_domain::access::ties::account::Account;
 use strongroom_domain::keys::rotation::keys_of;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
@@ -44,25 +47,35 @@ fn unassigned(
     machine: &MachineRecord,
     at: Timestamp,
 ) -> Result<Option<UnassignedMachine>, StateError> {
-    let computer = ComputerFacts::read(rows, machine, at)?;
+    let computer = Computer::read(rows, &machine.id)?;
     let keys = keys_of(rows, machine)?;
     let Some(current) = key_that_needs_a_user(rows, &computer, &keys)? else { return Ok(None) };
-    if !computer.holders(rows, current)?.is_empty() {
+    if !computer.holders(rows, &current.key, at)?.is_empty() {
         return Ok(None);
     }
-    let (mut last_user, mut cause) = (String::new(), Cause::NoAssignment);
+    let (mut last_user, mut cause) = (String::new(), Reason::NoUser);
     if let Some(person) = Assignee::all(&computer).first() {
         last_user = person.name.to_string();
-        cause = person.answers(rows, (&computer, &lookup::policy(rows)?.domains), &[current])?[0].1;
+        cause = person.answers(rows, (&computer, at), &[current])?[0].1;
+    }
+    // An officer confirms these in bulk, so a proposal that anything contradicts is left out.
+    let is_contested = computer
+        .current()
+        .any(|own| own.holds(current.key.id) || (own.source.is_device() && own.days.len() >= SIGN_IN_DAYS));
+    let mut proposed = Vec::new();
+    for own in computer.current().filter(|own| own.is_proposal() && !is_contested) {
+        let is_open = computer.reason(rows, &Account::of(rows, own)?, &current.key, at)? == Reason::Proposed;
+        proposed.extend((is_open && !proposed.contains(&&own.user)).then_some(&own.user));
     }
     Ok(Some(UnassignedMachine {
+        user: if let [only] = proposed[..] { only.to_string() } else { String::new() },
         machine: machine.id.to_string(),
         name: lookup::inventory(rows, &machine.id)?.map(|own| own.description.name).unwrap_or_default(),
         serial: computer.serial.clone().map(String::from).unwrap_or_default(),
         key_id: current.key.id.to_string(),
         last_user,
-        reason: cause.reason().code().to_owned(),
-        cause: cause.code().to_owned(),
+        reason: cause.code().to_owned(),
+        cause: cause.cause().to_owned(),
         problem: cause.problem().unwrap_or(Problem::NoConfirmedUser).code().to_owned(),
     }))
 }

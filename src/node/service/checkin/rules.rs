@@ -16,7 +16,6 @@ use strongroom_values::tally::DAY_MS;
 
 use super::{CheckinProof, CheckinSender};
 use crate::service::authz::Caller;
-use crate::service::now;
 
 /// Most recent keys of one fleet on one machine that are not replaced. More could push the real key out of a search, so they
 /// are stored aside. Twice as many while one of them must be rotated, so that its successor fits.
@@ -38,7 +37,7 @@ pub(super) struct MachineHoldings {
 impl MachineHoldings {
     pub fn read(rows: &dyn Rows, id: &MachineId, sender: &Caller) -> Result<Self, StateError> {
         let machine = lookup::machine(rows, id)?;
-        let access = machine.as_ref().map(|known| Computer::read(rows, known, now()));
+        let access = machine.as_ref().map(|known| Computer::read(rows, &known.id));
         Ok(Self {
             keys: machine.as_ref().map(|machine| all_keys_of(rows, machine)).transpose()?.unwrap_or_default(),
             access: access.transpose()?,
@@ -142,7 +141,7 @@ impl MachineHoldings {
                 access.is_new_proof(self.device, current.key.id)
                     || (is_news_of_key && access.is_authoritative(self.device))
                     || access.life.retirement().is_some()
-                    || user.is_some_and(|user| access.is_new_user(self.device, user))
+                    || user.is_some_and(|user| access.is_new_sign_in(self.device, user, now))
             }
             None => {
                 self.machine.as_ref().zip(user).is_some_and(|(machine, user)| !machine.users.contains(user))

@@ -129,13 +129,10 @@ impl Service {
     ) -> Result<(MachineReport, MachineLabel), NodeError> {
         let ComplianceDocument { mut report, serial, tpm } = ComplianceDocument::from_json(document)?;
         *named = report.machine.to_string();
-        let is_guessed = caller.identity.role == Role::Importer
-            && self.is_guessed_name(&report.machine, &report.domain)?;
-        let guessed = is_guessed.then(|| report.machine.clone());
         report.machine =
             self.resolve_machine(&report.machine, domain_by(&caller.identity, &report.domain))?;
-        let name = guessed.unwrap_or_else(|| report.machine.clone());
-        let label = MachineLabel { tpm, ..MachineLabel::read(name, &report.domain, "", &serial) };
+        let label =
+            MachineLabel { tpm, ..MachineLabel::read(report.machine.clone(), &report.domain, "", &serial) };
         Ok((report, label))
     }
 

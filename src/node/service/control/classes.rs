@@ -45,6 +45,7 @@ const READ_ONLY: &[&str] = &[
 
 /// They cannot give a key, destroy one or weaken a guard, for the reason given.
 const HARMLESS: &[(&str, &str)] = &[
+    ("AccessService/ResumeTies", "an officer can assign any user, and needs for approval and limits stay"),
     ("AuditService/ForgetReceiver", "the configuration of the nodes names the receivers"),
     ("AuditService/TestReceivers", "it sends a test message"),
     ("BackupService/Create", "only an offline identity or a node opens its keys"),

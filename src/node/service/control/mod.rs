@@ -7,9 +7,9 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
+use strongroom_domain::access::approvals;
 use strongroom_domain::access::approvals::request::Request;
 use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::approvals::{self};
 use strongroom_domain::access::credentials::invitations::InvitationRecord;
 use strongroom_domain::access::credentials::setup::profiles_of_setup;
 use strongroom_domain::access::records::control::Control;

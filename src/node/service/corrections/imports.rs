@@ -3,7 +3,7 @@
 use strongroom_domain::access::matching::StatedUsers;
 use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
 use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::apply::{ForeseenRow, ImportChanges, MACHINES_PER_ENTRY_MAX};
+use strongroom_domain::apply::{ForeseenKey, ForeseenRow, ImportChanges, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::command::Action;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::policy::Operation;
@@ -123,10 +123,17 @@ fn details(row: &proto::SourceRow) -> RowDetails {
 
 fn foreseen_row(row: proto::ForeseenRow) -> Result<ForeseenRow, Invalid> {
     let said = row.machine.unwrap_or_default();
-    let (serial, unit, notes) = (said.serial.clone(), said.unit.clone(), wire::row_notes(said.notes));
+    let (serial, unit, notes) = (said.serial.clone(), said.unit.clone(), wire::row_notes(said.notes.clone()));
     let machine = machine(said)?;
     let label = MachineLabel::read(machine.machine.clone(), &machine.description.domain, "", &serial);
-    Ok(ForeseenRow { machine, label: label.in_unit(&unit), notes, made_at: row.made_at_ms.map(Timestamp) })
+    // Only its secret could tell whether a key without an ID is new.
+    let key = row.key.filter(|key| !key.key_id.is_empty());
+    let key = key.map(|key| foreseen_key(&key, row.made_at_ms.map(Timestamp))).transpose()?;
+    Ok(ForeseenRow { machine, label: label.in_unit(&unit), notes, key })
+}
+
+fn foreseen_key(key: &proto::ForeseenKey, made_at: Option<Timestamp>) -> Result<ForeseenKey, Invalid> {
+    Ok(ForeseenKey { id: key.key_id.parse()?, volume: key.volume.parse()?, kind: key.kind.parse()?, made_at })
 }
 
 fn message(changes: ImportChanges) -> proto::ImportChanges {

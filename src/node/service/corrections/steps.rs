@@ -55,8 +55,7 @@ impl Service {
                 }
                 Some(after) => {
                     let is_named = |row: &MachineAccess| {
-                        Ok(row.is_named_by(import)
-                            || row.has_user_of(import)
+                        Ok(row.rests_on(import)
                             || Usage::read(view, &row.key())?.is_some_and(|usage| usage.rests_on(import)))
                     };
                     let (found, last) = page(view, after.as_bytes(), is_named, |row| row.machine.clone())?;
@@ -70,23 +69,19 @@ impl Service {
             return Ok(CorrectionStep { next, ..Default::default() });
         }
         let (command, by) = (
-            caller.bulk_command(Action::Correct(Correction::UndoImport {
-                import,
-                keys,
-                machines: machines.clone(),
-            })),
+            caller.bulk_command(Action::Correct(Correction::UndoImport { import, keys, machines })),
             caller.identity.clone(),
         );
         if dry_run {
             let changes = self
-                .run_or_rehearse(command, true, move |state, audited| undone(state, audited, &by, &machines))
+                .run_or_rehearse(command, true, move |state, audited| undone(state, audited, &by))
                 .await?;
             return Ok(CorrectionStep { changes, next, waiting_users: None });
         }
         let audited = lookup::heads(&self.node.view()?).map_err(NodeError::from)?.audit.sequence;
         let committed = self.unless_removed(self.commit_to_end(&command, None)).await?;
         self.node.wait_applied(committed.position.index).await?;
-        let changes = self.read_state(move |view| Ok(undone(view, audited, &by, &machines)?)).await?;
+        let changes = self.read_state(move |view| Ok(undone(view, audited, &by)?)).await?;
         Ok(CorrectionStep { changes, next, waiting_users: committed.denial.map(waiting_users) })
     }
 
@@ -104,8 +99,7 @@ impl Service {
             let is_named = |machine: &MachineRecord| {
                 let report = view.row::<ComplianceRecord>(&machine.key())?.map(|record| record.report.users);
                 Ok(machine.users.iter().chain(report.iter().flatten()).any(|user| all.contains(user))
-                    || lookup::access(view, &machine.id)?.is_some_and(|access| access.mentions(&all))
-                    || Usage::read(view, &machine.key())?.is_some_and(|usage| usage.mentions(&all)))
+                    || lookup::access(view, &machine.id)?.is_some_and(|access| access.mentions(&all)))
             };
             let found = page(view, after.as_bytes(), is_named, |machine| machine.id.clone())?;
             Ok((found, Person::named(view, &meant)?.is_some()))
@@ -180,13 +174,8 @@ fn page<T: Row, Id: Clone>(
     Ok((found, page.last().filter(|_| page.len() == PAGE_ROWS).map(id)))
 }
 
-/// What the records of `by` after the record `audited` say that an undo has changed, and which of its `machines` are in doubt.
-fn undone(
-    rows: &dyn Rows,
-    audited: u64,
-    by: &Identity,
-    machines: &[MachineId],
-) -> Result<Vec<StepChange>, StateError> {
+/// What the records of `by` after the record `audited` say that an undo has changed.
+fn undone(rows: &dyn Rows, audited: u64, by: &Identity) -> Result<Vec<StepChange>, StateError> {
     let records = AuditRecord::after(rows, audited, AUDIT_PAGE_MAX)?;
     let changes = records.iter().filter(|record| record.by == *by).filter_map(|record| {
         let what = match &record.event {
@@ -212,14 +201,5 @@ fn undone(
         let (machine, key_id) = (machine.map(ToString::to_string), key_id.map(|id| id.to_string()));
         Some(StepChange { machine: machine.unwrap_or_default(), key_id: key_id.unwrap_or_default(), what })
     });
-    let mut changes = Vec::from_iter(changes);
-    for machine in machines {
-        let warning = Usage::read(rows, &machine.row_key())?.and_then(|own| own.renames.warning());
-        changes.extend(warning.map(|what| StepChange {
-            machine: machine.to_string(),
-            key_id: String::new(),
-            what,
-        }));
-    }
-    Ok(changes)
+    Ok(changes.collect())
 }

@@ -4,9 +4,8 @@ use strongroom_domain::access::Computer;
 use strongroom_domain::access::names::resolve;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
 use strongroom_values::deposit::ImportedDeposit;
 use strongroom_values::ids::{KeyId, MachineId};
@@ -15,7 +14,7 @@ use strongroom_values::secrets::SecretKind;
 use crate::raft::{NodeError, on_own_thread};
 use crate::seal::{Keyring, Part, context_of};
 use crate::service::escrow_many::RECORDS_PER_MESSAGE_MAX;
-use crate::service::{Service, ServiceError, now, wire};
+use crate::service::{Service, ServiceError, wire};
 
 impl Service {
     pub(super) async fn verify(
@@ -96,10 +95,10 @@ fn verify_one(
             () if key.machine != machine && deposit.machine != MachineId::none() => {
                 format!("the key is stored for computer {}", key.machine)
             }
-            () if key.machine.has_host_of(&deposit.machine) => {
-                let rights =
-                    Computer::read(rows, &rows.required::<MachineRecord>(&key.machine.row_key())?, now())?;
-                rights.reason_to_send(rows, &key)?.unwrap_or_default().to_owned()
+            () if key.machine.has_host_of(&deposit.machine)
+                && Computer::read(rows, &key.machine)?.awaits_import(&key) =>
+            {
+                "it is withheld until it is imported again".to_owned()
             }
             () => String::new(),
         };

@@ -10,9 +10,9 @@ pub use convert::{degraded, needs_approval, needs_approval_alone, shared};
 pub(super) use convert::{degraded_reveal, key_changed, refused, unexpected, unknown_machine};
 pub use kind::ErrorKind;
 pub(super) use remote::{interrupted, is_broken};
-use strongroom_domain::access::Cause;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::access::records::reason::Reason;
 use strongroom_protocol::metadata::{
     APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, EXPLANATION_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
     RETRY_AFTER_KEY,
@@ -35,7 +35,7 @@ struct Parts {
     cause: Option<DenialCause>,
     denial: Option<Denial>,
     /// The exact cause for which a named user was refused a key.
-    key_cause: Option<Cause>,
+    key_cause: Option<Reason>,
     field: Option<String>,
     hint: Option<String>,
     approval: Option<RequestId>,
@@ -109,7 +109,7 @@ impl ServiceError {
     }
 
     /// Names the exact cause for which a named user was refused a key.
-    pub(crate) fn with_key_cause(mut self, cause: Cause) -> Self {
+    pub(crate) fn with_key_cause(mut self, cause: Reason) -> Self {
         self.0.key_cause = Some(cause);
         self
     }
@@ -170,17 +170,10 @@ impl ServiceError {
         self.0.denial
     }
 
-    /// The exact cause for which a named user was refused a key, if that is known.
-    pub(crate) fn key_cause(&self) -> Option<Cause> {
-        self.0.key_cause
-    }
-
     /// The message with that cause in place of the stored reason. gRPC sends the two apart, because released clients match the message.
     pub(crate) fn explained_message(&self) -> String {
         match self.0.key_cause {
-            Some(cause) => {
-                self.0.message.replace(&cause.reason().to_string(), &key_cause::explanation(cause))
-            }
+            Some(cause) => self.0.message.replace(&cause.to_string(), &key_cause::explanation(cause)),
             None => self.0.message.clone(),
         }
     }

@@ -88,7 +88,7 @@ impl Batch {
         self.answers.push(None);
         let [name, serial, unit] =
             [&message.machine_name, &message.serial, &message.machine_unit].map(String::clone);
-        let notes = wire::row_notes(message.notes);
+        let notes = wire::row_notes(message.notes.clone());
         let (request, mut key) = match read(message) {
             Ok(read) => read,
             Err(invalid) => {
@@ -117,10 +117,7 @@ impl Batch {
             }
         }
         let record = BatchRecord { place, request, key, notes };
-        if label.machine.is_stand_in()
-            || label.machine.check_is_one().is_err()
-            || (label.is_blank() && !service.is_guessed_name(&label.machine, &label.domain)?)
-        {
+        if label.machine.is_stand_in() || label.machine.check_is_one().is_err() || label.is_blank() {
             return self.seal(record, keyring, service);
         }
         let Deposit { secret, package, .. } = &record.key.deposit;

@@ -275,7 +275,7 @@ fn next_page(
     if let Err(waits) = many.second(&lookup::policy(view)?) {
         return Ok(Err(ServiceError::refused(waits.into(), Some(waits))));
     }
-    let mut page = many.page(view, &desk.source.members(view)?, after, now())?;
+    let mut page = many.page(view, &desk.source.members(view)?, after)?;
     if for_boot_media {
         page.fit_to_boot_media(view)?;
     }
@@ -339,7 +339,7 @@ fn described(
     left_out: Vec<(MachineId, Option<KeyId>, Omission)>,
 ) -> Result<Vec<LeftOutKey>, NodeError> {
     let policy = lookup::policy(view)?;
-    let need_of = |key| Need::of(view, &policy, key, now()).ok().flatten();
+    let need_of = |key| Need::of(view, &policy, key).ok().flatten();
     let describe = |(machine, key, why): (MachineId, Option<KeyId>, Omission)| LeftOutKey {
         machine: machine.to_string(),
         key_id: key.map(|id| id.to_string()).unwrap_or_default(),

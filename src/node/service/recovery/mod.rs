@@ -23,7 +23,7 @@ use strongroom_protocol::proto::{
 };
 use strongroom_protocol::signed::receipt::disclosure::OnRecord;
 use strongroom_store::view::View;
-use strongroom_values::ids::{KeyId, UserName};
+use strongroom_values::ids::KeyId;
 use strongroom_values::refusal::Refusal;
 use strongroom_values::secret::Secret;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -33,7 +33,7 @@ use super::disclosure::AllowedReveal;
 use super::error::{self, unexpected};
 use super::{ErrorKind, Service, ServiceError, now, wire};
 use crate::approval_cause::{ApprovalCause, is_lost, unlocks_lost_machine};
-use crate::key_cause::{self, Step};
+use crate::key_cause::Step;
 use crate::metrics::RevealOutcome;
 use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
 use crate::raft::{Committed, Consensus, NodeError};
@@ -73,23 +73,20 @@ impl Service {
         request: RecoverRequest,
         hop: Hop,
     ) -> Result<RecoverResponse, ServiceError> {
-        let named = request.key_id.parse().ok().zip(request.user.parse().ok());
+        let named = request.key_id.parse().ok();
         let answer = self.unless_removed(self.reveal(caller, request, hop)).await;
         self.node.options().metrics.reveals.count(outcome(&answer));
-        answer.map_err(|error| {
-            named.and_then(|(key, user)| self.explained(&error, key, &user)).unwrap_or(error)
-        })
+        answer.map_err(|error| named.and_then(|key| self.explained(&error, key)).unwrap_or(error))
     }
 
-    /// A refusal that has told the help desk a reason, with its exact cause and the next step. Other refusals must say no more than they do.
-    fn explained(&self, refusal: &ServiceError, key: KeyId, user: &UserName) -> Option<ServiceError> {
+    /// A refusal that has told the help desk a reason, in the words of the portal and with the next step. Other refusals must say no more than they do.
+    fn explained(&self, refusal: &ServiceError, key: KeyId) -> Option<ServiceError> {
         let reason = Reason::in_refusal(refusal.message())
             .filter(|_| refusal.denial_cause() == Some(DenialCause::User))?;
         let view = self.node.view().ok()?;
-        let cause = key_cause::behind(&view, reason, key, user)?;
-        let refusal = refusal.clone().with_key_cause(cause);
+        let refusal = refusal.clone().with_key_cause(reason);
         // The caller of a lost computer may be its thief, so nothing advises giving them access.
-        Some(match Step::after(cause).filter(|_| !unlocks_lost_machine(&view, key)) {
+        Some(match Step::after(reason).filter(|_| !unlocks_lost_machine(&view, key)) {
             Some(step) => refusal.with_hint(&step.sentence()),
             None => refusal,
         })

@@ -332,7 +332,7 @@ pub(in crate::service) fn read_lines(
 fn is_reporter_revoked(view: &View, bundle: &Bundle) -> Result<bool, StateError> {
     let is_from_device =
         bundle.access.as_ref().is_some_and(|access| matches!(access.reporter, Some((Some(_), _))));
-    Ok(is_from_device && Computer::read(view, &bundle.machine, now())?.is_reporter_revoked())
+    Ok(is_from_device && Computer::read(view, &bundle.machine.id)?.is_reporter_revoked())
 }
 
 pub(super) fn policy_in(sink: &MachineSink) -> Result<CompliancePolicy, NodeError> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::Computer;
 use strongroom_domain::compliance::mode::{AgentMode, ModeSubject};
 use strongroom_domain::compliance::{CompliancePolicy, Exemption};
 use strongroom_domain::machines::MachineRecord;
@@ -201,7 +201,7 @@ impl Service {
                 let (any, [was_guarded, is_guarded], old, new, compliance, added) = &*rules;
                 let page: Vec<MachineRecord> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
                 for machine in &page {
-                    let access = MachineAccess::read(view, machine, now())?;
+                    let access = Computer::read(view, &machine.id)?.row;
                     let targets = PatternTargets::read(view, new, &access, now())?;
                     let (was, is) =
                         (was_guarded.lists(view, old, &access, now())?, is_guarded.matches(&targets));

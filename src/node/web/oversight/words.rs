@@ -147,6 +147,7 @@ pub fn event(event: &AuditEvent, is_denied: bool) -> &'static str {
         PersonForgotten { .. } => "Person erased",
         ImportBegun { .. } => "Import begun",
         ImportUndone { .. } => "Import undone",
+        TiesResumed { .. } => "Access of users resumed after a restore",
         UsersRestored { .. } => "Users from before an import restored",
         KeyStateChanged { state: KeyState::Disputed, .. } => "Key put in doubt",
         KeyStateChanged { state: KeyState::Withdrawn, .. } => "Key withdrawn",

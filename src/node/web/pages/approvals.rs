@@ -84,7 +84,6 @@ impl ApprovalsPage<'_> {
         let mut sentences = Vec::new();
         for cause in &listed.causes {
             let reason = match *cause {
-                ApprovalCause::NotTheirs(cause) => Some(cause.reason()),
                 ApprovalCause::Refused(Denial::NotTheirs(_, reason)) => Some(reason),
                 ApprovalCause::Refused(_) => None,
                 _ => continue,
@@ -187,8 +186,7 @@ impl PageRequest {
             ApprovalCause::Refused(Denial::Limit { limit, .. }) => {
                 self.t("queue.over_limit").with("count", limit)
             }
-            ApprovalCause::NotTheirs(cause) => self.why_not(&user, cause),
-            ApprovalCause::Refused(Denial::NotTheirs(_, reason)) => self.why(&user, false, "", reason.code()),
+            ApprovalCause::Refused(Denial::NotTheirs(_, reason)) => self.why(&user, false, reason.code()),
             ApprovalCause::Refused(Denial::NoUsers) => self.t("denied.no_users"),
             ApprovalCause::Refused(_) => self.t("denied.user").code("user", &user),
             ApprovalCause::NoQuorum => self.t("need.no_quorum"),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use askama::{DynTemplate, Template};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
-use strongroom_domain::access::Cause;
+use strongroom_domain::access::records::reason::{Problem, Reason};
 use strongroom_domain::keys::prefix::KEY_ID_PREFIX_MIN_DIGITS;
 use strongroom_domain::reports::lookup;
 use strongroom_protocol::metadata::TraceId;
@@ -66,29 +66,27 @@ impl PageRequest {
         self.language.word(section, value)
     }
 
-    /// The sentence that says why `user` does or does not get a key, by the codes of a cause and of its stored reason. The cause may be
-    /// empty.
-    pub fn why(&self, user: impl Display, gets_key: bool, cause: &str, reason: &str) -> Text {
+    /// The sentence that says why `user` does or does not get a key, by the code of a reason.
+    pub fn why(&self, user: impl Display, gets_key: bool, reason: &str) -> Text {
         let text = if gets_key { "common.gets_key" } else { "common.gets_no_key" };
-        self.t(text).code("user", user).nested("why", &self.language.because(cause, reason))
-    }
-
-    /// The sentence that says why `user` does not get a key.
-    pub fn why_not(&self, user: impl Display, cause: Cause) -> Text {
-        self.why(user, false, cause.code(), cause.reason().code())
+        self.t(text).code("user", user).nested("why", &self.word("key_reason", reason))
     }
 
     /// What resolves a refusal, after the name of its kind of problem if it is one.
-    pub fn next_step(&self, cause: Cause) -> Option<Text> {
-        let step = Step::after(cause)?;
+    pub fn next_step(&self, cause: Reason) -> Option<Text> {
+        Some(self.step(Step::after(cause)?, cause.problem()))
+    }
+
+    /// The words of `step`, after the name of the `problem` that it resolves.
+    pub fn step(&self, step: Step, problem: Option<Problem>) -> Text {
         let sentence = self.word("key_step", step.code).code("command", step.command);
-        Some(match cause.problem() {
+        match problem {
             Some(problem) => self
                 .t("common.problem")
                 .nested("problem", &self.word("key_problem", problem.code()))
                 .nested("step", &sentence),
             None => sentence,
-        })
+        }
     }
 
     /// Path and name of each page for the visitor's roles.

@@ -7,7 +7,6 @@ use axum::body::Bytes;
 use axum::response::{Html, IntoResponse as _, Response};
 use data_encoding::BASE64;
 use qrcodegen::{QrCode, QrCodeEcc};
-use strongroom_domain::access::Cause;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::access::records::reason::Reason;
@@ -143,7 +142,6 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
         Some(Denial::NotTheirs(_, reason)) if !is_end_user => Some(reason),
         _ => None,
     };
-    let cause = reason.and(error.key_cause());
     let is_decided = reason.is_some_and(Reason::is_decided);
     let is_blocked = matches!(denial, Some(Denial::TooManyDenials { .. }));
     let why = match (error.kind(), error.denial_cause()) {
@@ -158,7 +156,7 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
             again = (!is_decided).then(|| form_encoded(&fields));
             // As it was typed: the help desk is not told the domain of a name.
             match reason {
-                Some(reason) => v.why(v.echo("user"), false, cause.map_or("", Cause::code), reason.code()),
+                Some(reason) => v.why(v.echo("user"), false, reason.code()),
                 None => v.t("denied.user").code("user", v.echo("user")),
             }
         }
@@ -179,8 +177,8 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
         v.http.caller(to).source.members(&view)?.may_decide(&view, key_id)?
             && unlocks_lost_machine(&view, key_id)
     };
-    let without_user = (denial == Some(Denial::NoUsers)).then_some(Cause::NoAssignment);
-    let next_step = cause.or(without_user).and_then(|cause| v.next_step(cause));
+    let without_user = (denial == Some(Denial::NoUsers)).then_some(Reason::NoUser);
+    let next_step = reason.or(without_user).and_then(|cause| v.next_step(cause));
     let page = DeniedPage {
         v,
         key_id,
@@ -228,7 +226,7 @@ impl KeyPage<'_> {
             None | Some(Reason::NoUser) => vec![v.t("key.stranger").code("user", stranger)],
             Some(reason) => {
                 let advice = if reason.is_decided() { "denied.do_not_give" } else { "key.check_first" };
-                vec![v.why(stranger, false, &self.warning.cause, reason.code()), v.t(advice)]
+                vec![v.why(stranger, false, reason.code()), v.t(advice)]
             }
         }
     }

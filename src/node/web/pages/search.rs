@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
-use strongroom_domain::access::Cause;
 use strongroom_domain::access::matching::SplitRecord;
+use strongroom_domain::access::records::reason::Reason;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::search::FoundBy;
 use strongroom_domain::reports::search::summary::NoKey;
@@ -49,7 +49,7 @@ struct FoundComputer {
     current: Vec<KeyCandidate>,
     older: Vec<KeyCandidate>,
     /// Why the user by whom it was found gets none of its keys.
-    cause: Option<Cause>,
+    cause: Option<Reason>,
     /// Another result whose agent reports this computer's name, if this one has never reported.
     renamed_from: Option<String>,
 }
@@ -127,7 +127,7 @@ pub(super) async fn page(v: &PageRequest) -> PageResult {
         {
             // The search may have been answered by a node that is ahead of this one.
             let cause = v.service().cause_on(machine, user).await?;
-            computer.cause = cause.filter(|cause| !cause.gives_key() && *cause != Cause::NoAssignment);
+            computer.cause = cause.filter(|cause| !cause.gives_key() && *cause != Reason::NoUser);
         }
     }
     page.suggestions = found.suggestions.into_iter().map(listed).collect();
@@ -220,12 +220,11 @@ impl FoundComputer {
     /// Why it has no key, or which current keys are missing.
     fn warnings(&self, v: &PageRequest) -> Vec<Text> {
         if let Some(cause) = self.cause {
-            let advice = if cause.reason().is_decided() {
-                Some(v.t("denied.do_not_give"))
-            } else {
-                v.next_step(cause)
-            };
-            return [v.why_not(&self.about.found_as, cause)].into_iter().chain(advice).collect();
+            let advice =
+                if cause.is_decided() { Some(v.t("denied.do_not_give")) } else { v.next_step(cause) };
+            let approval = cause.problem().map(|_| v.t("found.ask_approval"));
+            let why = v.why(&self.about.found_as, false, cause.code());
+            return [why].into_iter().chain(approval).chain(advice).collect();
         }
         if let Some(former) = &self.renamed_from {
             return vec![v.t("found.renamed").code("name", former)];

@@ -12,7 +12,6 @@ use askama::filters::{Html, HtmlSafe, escape};
 pub(super) use strongroom_config::LANGUAGES;
 use strongroom_values::ids::{Timestamp, is_plain};
 
-use crate::key_cause;
 use crate::service::now;
 
 macro_rules! files {
@@ -29,9 +28,8 @@ const PAGE_TEXTS: &str = files! {
 const WORDS: &str = files!("words", "words_audit", "words_reasons");
 
 /// By section, name and language.
-pub(super) static TEXTS: LazyLock<toml::Table> = LazyLock::new(|| {
-    [PAGE_TEXTS, WORDS, key_cause::WORDS].concat().parse().expect("a test reads these files")
-});
+pub(super) static TEXTS: LazyLock<toml::Table> =
+    LazyLock::new(|| [PAGE_TEXTS, WORDS].concat().parse().expect("a test reads these files"));
 
 /// One of [`LANGUAGES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,11 +66,6 @@ impl Language {
     /// The text for a value, such as `non-compliant` in the section `status`. A value of a newer release stays as it is.
     pub fn word(self, section: &str, value: impl Display) -> Text {
         self.find(section, &value.to_string()).map_or_else(|| Text::quote(value), Text::of)
-    }
-
-    /// The words after "because" for a cause. One without words of its own, or of a newer release, has those of its stored `reason`.
-    pub fn because(self, cause: &str, reason: &str) -> Text {
-        self.find("key_cause", cause).map_or_else(|| self.word("key_reason", reason), Text::of)
     }
 
     fn find(self, section: &str, name: &str) -> Option<&'static str> {
@@ -232,7 +225,7 @@ mod tests {
     #[test]
     fn the_pages_use_exactly_the_texts_that_exist() {
         let mut used = BTreeSet::new();
-        let words: toml::Table = [WORDS, key_cause::WORDS].concat().parse().unwrap();
+        let words: toml::Table = WORDS.parse().unwrap();
         let is_of_pages =
             |key: &str| key.split_once('.').is_some_and(|(section, _)| !words.contains_key(section));
         for folder in ["web/pages", "web/pages/oversight", "web/templates", "web/templates/oversight"] {

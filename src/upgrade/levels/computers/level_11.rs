@@ -5,7 +5,6 @@
 use strongroom_values::ids::{Identity, Role, Timestamp};
 
 use strongroom_domain::access::credentials::enrolment::devices_of;
-use strongroom_domain::access::records::assignments::{AssignedBy, Assignment};
 use strongroom_domain::access::records::drives::{SystemVolume, system_volume_of};
 use strongroom_domain::access::records::machine_access::MachineAccess;
 use strongroom_domain::cluster;
@@ -14,11 +13,17 @@ use strongroom_domain::keys::sources::UNRECORDED;
 use strongroom_domain::machines::{MachineRecord, lookup};
 use strongroom_domain::state::{Rows, StateError};
 
+use crate::old::access::{Evidence, OldAssignment, OldSource};
+
 /// The time that older releases gave to users who were imported from a table of computers.
 const NEVER_SEEN: Timestamp = Timestamp(0);
 
-pub(super) fn convert(rows: &dyn Rows, machine: &MachineRecord) -> Result<MachineAccess, StateError> {
-    let mut access = MachineAccess::none(machine.id.clone());
+pub(super) fn convert(
+    rows: &dyn Rows,
+    machine: &MachineRecord,
+    access: &mut MachineAccess,
+) -> Result<Evidence, StateError> {
+    let mut evidence = Evidence::default();
     let reported = lookup::compliance(rows, &machine.id)?;
     if let Some(imported) = lookup::inventory(rows, &machine.id)? {
         access.note_name(&imported.description.name);
@@ -29,11 +34,10 @@ pub(super) fn convert(rows: &dyn Rows, machine: &MachineRecord) -> Result<Machin
             volume: system.volume.clone(),
             keys: system.recovery_keys.clone().unwrap_or_default(),
             is_checked: false,
-            doubted_since: None,
         });
     }
     if machine.users.is_empty() {
-        return Ok(access);
+        return Ok(evidence);
     }
     let (keys, contact) = (keys_of(rows, machine)?, lookup::last_contact(rows, &machine.id)?);
     let enrolled = devices_of(rows, &machine.id)?.into_iter().find(|device| !device.is_revoked);
@@ -54,15 +58,17 @@ pub(super) fn convert(rows: &dyn Rows, machine: &MachineRecord) -> Result<Machin
                 stored.key.escrowed_by.role == Role::Importer && stored.key.escrowed_at == seen
             });
         let source = match &enrolled {
-            _ if is_imported || came_with_import => AssignedBy::Import { run: UNRECORDED, is_dated: false },
+            _ if is_imported || came_with_import => OldSource::Import { run: UNRECORDED },
             Some(device) if device.enrolled_at <= reported_at.map_or(seen, |at| at.max(seen)) => {
-                AssignedBy::Device(Some(device.id()))
+                OldSource::Device(Some(device.id()))
             }
-            _ => AssignedBy::Device(None),
+            _ => OldSource::Device(None),
         };
         let seen = if seen == NEVER_SEEN { machine.first_seen } else { seen };
         let last = reported_at.map_or(seen, |at| at.max(seen));
-        access.assignments.push(Assignment { last, ..Assignment::new(user.clone(), source, seen, seen) });
+        let old = OldAssignment { user: user.clone(), source, last, rights_from: seen, end: None };
+        access.assignments.push(old.converted(&[]));
+        evidence.assignments.push(old);
     }
-    Ok(access)
+    Ok(evidence)
 }

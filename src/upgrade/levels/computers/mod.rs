@@ -1,71 +1,175 @@
-//! Gives each computer the rows that levels up to 12 lack. Levels 13 and 14 derived those whenever they read such a
-//! computer, and stored them only with its first change, so data of every level may still need this.
+//! Turns the assignments of each computer into ties and proposals, and gives it the rows that levels up to 12 lack. Levels 13
+//! and 14 stored those only with a computer's first change, so data of every level may still need that.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `level_11` | the assignments and devices of a computer that has only a list of users |
+//! | `level_12` | its installations |
+//! | `users` | joins the names of each account, and tells who has handed the computer over |
+//! | `ties` | which keys the old rows show to be whose |
 
 mod level_11;
 mod level_12;
+mod ties;
+mod users;
 
-use strongroom_domain::access::records::releases::note_former_users;
-use strongroom_domain::access::records::usage::Usage;
-use strongroom_domain::access::{Computer, MachineAccess, lookup};
-use strongroom_domain::machines::{MachineRecord, UserMachine};
-use strongroom_domain::state::features::FeatureLevelRecord;
+use strongroom_domain::access::records::assignments::Assignments;
+use strongroom_domain::access::ties::account::{Account, VISIT_DAYS};
+use strongroom_domain::access::{Computer, lookup};
+use strongroom_domain::apply::unchecked::{hold_key, store_computer};
+use strongroom_domain::compliance::agent_record::AgentRecord;
+use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::keys::sources::KeySources;
+use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::policy;
 use strongroom_domain::state::keyed::KeyedRow as _;
-use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::state::{Row as _, RowsExt as _, State, StateError, StateExt as _};
-use strongroom_values::ids::Timestamp;
+use strongroom_domain::state::{Row as _, RowsExt as _, State, StateError};
+use strongroom_values::ids::{LogPosition, Timestamp, UserName};
+use strongroom_values::tally::DAY_MS;
 
-pub(super) use self::level_12::infer_erased_row;
+use self::ties::{Records, is_doubted};
+use crate::old::access::{Evidence, KeyEvidence};
 
 const PAGE_MACHINES: usize = 512;
 
-/// Converts the computers that are older than level 13.
-pub(super) fn convert(state: &mut dyn State) -> Result<(), StateError> {
-    let (FeatureLevelRecord { raised_at, .. }, mut after) = (state.required(ONLY_ROW)?, None);
+/// What all computers of one upgrade have in common.
+pub(super) struct Upgrade {
+    pub at: Timestamp,
+    pub position: LogPosition,
+    /// When the data reached level 13, or else `at`.
+    pub raised_at: Timestamp,
+    /// The names that may be a leaver's, which get no ties.
+    pub unsure_names: Vec<UserName>,
+}
+
+/// What has become of the assignments.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Converted {
+    /// Ties that give a key.
+    pub ties: usize,
+    /// Proposals that wait for an officer.
+    pub proposals: usize,
+}
+
+impl Upgrade {
+    pub fn convert_computers(&self, state: &mut dyn State) -> Result<Converted, StateError> {
+        // No sign-in of a technician makes a tie, so all visits must be known first.
+        each_machine(state, |state, machine| self.note_visits(state, machine))?;
+        let lapse_ms = u64::from(policy::lookup::policy(state)?.users.lapse_days()) * DAY_MS;
+        let mut converted = Converted::default();
+        each_machine(state, |state, machine| {
+            let assignments = self.convert(state, machine, lapse_ms)?;
+            let awake = assignments.iter().filter(|own| !own.is_resting);
+            converted.ties += awake.map(|own| own.live_ties().count()).sum::<usize>();
+            converted.proposals += assignments.iter().filter(|own| own.is_proposal()).count();
+            Ok(())
+        })?;
+        Ok(converted)
+    }
+
+    fn note_visits(&self, state: &mut dyn State, machine: &MachineRecord) -> Result<(), StateError> {
+        let Some(evidence) = Evidence::read(state, &Evidence::row_key(&machine.id))? else { return Ok(()) };
+        for user in users::of(state, &evidence)?.into_iter().filter(users::User::has_signed_in) {
+            if self.at.0.saturating_sub(user.own.last.0) < VISIT_DAYS * DAY_MS {
+                Account::of(state, &user.own)?.visit(state, &machine.id, user.own.last)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn convert(
+        &self,
+        state: &mut dyn State,
+        machine: &MachineRecord,
+        lapse_ms: u64,
+    ) -> Result<Assignments, StateError> {
+        let (mut computer, row_key) = (Computer::read(state, &machine.id)?, Evidence::row_key(&machine.id));
+        let evidence = match Evidence::read(state, &row_key)? {
+            Some(evidence) => {
+                Evidence::delete(state, &row_key);
+                evidence
+            }
+            None if machine.first_seen <= self.raised_at && lookup::access(state, &machine.id)?.is_none() => {
+                level_11::convert(state, machine, &mut computer)?
+            }
+            None => Evidence::default(),
+        };
+        if evidence.usage.is_none() && machine.first_seen <= self.raised_at {
+            level_12::infer_installations(&mut computer, state, self.raised_at)?;
+        }
+        let (keys, mut pasts) = (all_keys_of(state, machine)?, Vec::new());
+        for id in keys.iter().map(|stored| stored.key.id) {
+            let row_key = KeyEvidence::row_key(id.0.as_bytes());
+            if let Some(past) = KeyEvidence::read(state, &row_key)? {
+                KeyEvidence::delete(state, &row_key);
+                pasts.push((id, past));
+            }
+        }
+        self.hold_keys(state, &computer, &evidence, &keys)?;
+        computer.object_keys = ties::object_keys(state, &pasts)?;
+        let records = Records {
+            rows: state,
+            upgrade: self,
+            lapse_ms,
+            computer: &computer,
+            evidence: &evidence,
+            keys: &keys,
+            pasts: &pasts,
+        };
+        let assignments = records.assignments()?;
+        computer.assignments = assignments.clone();
+        // An officer who confirms a proposal must not tie a key that may be another computer's.
+        for id in keys.iter().map(|stored| stored.key.id) {
+            let is_sent = computer.devices.iter().any(|device| device.proved.contains(&id));
+            if is_doubted(&evidence, &pasts, id) && !is_sent && !computer.withheld.contains(&id) {
+                computer.withheld.push(id);
+                hold_key(state, id, None)?;
+            }
+        }
+        // The upgrade is no call of an agent, so it must not start or end a doubt about the computer's reports.
+        let reported = AgentRecord::read(state, &machine.key())?;
+        store_computer(state, (self.at, self.position), machine, computer)?;
+        match reported {
+            _ if AgentRecord::read(state, &machine.key())? == reported => {}
+            Some(reported) => reported.put(state, &machine.key()),
+            None => AgentRecord::delete(state, &machine.key()),
+        }
+        Ok(assignments)
+    }
+
+    /// Holds the keys that earlier releases did not purge for a reason that today's rows lack.
+    fn hold_keys(
+        &self,
+        state: &mut dyn State,
+        computer: &Computer,
+        evidence: &Evidence,
+        keys: &[MachineKeyState],
+    ) -> Result<(), StateError> {
+        let last_key_at = computer.life.last_key_at;
+        let retired_at = computer.life.retirement().map(|retirement| retirement.since);
+        // Level 12 did not record which key was moved in after the retirement, so any key that was ever moved is held.
+        let retired_at = retired_at.filter(|since| *since < last_key_at && last_key_at <= self.raised_at);
+        for id in keys.iter().map(|stored| stored.key.id) {
+            if evidence.usage.as_ref().is_some_and(|usage| usage.renames.doubts(id)) {
+                hold_key(state, id, None)?;
+            } else if retired_at.is_some() && KeySources::read(state, id)?.refiled_at > 0 {
+                hold_key(state, id, retired_at)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn each_machine(
+    state: &mut dyn State,
+    mut visit: impl FnMut(&mut dyn State, &MachineRecord) -> Result<(), StateError>,
+) -> Result<(), StateError> {
+    let mut after = None;
     while let page = state.rows::<MachineRecord>(&[], after.as_deref(), PAGE_MACHINES)?
         && let Some(last) = page.last()
     {
         after = Some(last.key());
-        for machine in page.iter().filter(|machine| machine.first_seen <= raised_at) {
-            if Usage::read(state, &machine.key())?.is_none() {
-                convert_one(state, machine, raised_at)?;
-            }
-        }
-    }
-    Ok(())
-}
-
-fn convert_one(
-    state: &mut dyn State,
-    machine: &MachineRecord,
-    raised_at: Timestamp,
-) -> Result<(), StateError> {
-    let access = match lookup::access(state, &machine.id)? {
-        Some(access) => access,
-        None => {
-            let access = level_11::convert(state, machine)?;
-            if access == MachineAccess::none(machine.id.clone()) {
-                return Ok(());
-            }
-            state.put(&access);
-            access
-        }
-    };
-    let stored = Computer::of(state, access, None)?;
-    let mut inferred = stored.clone();
-    level_12::infer_usage(&mut inferred, state, raised_at)?;
-    level_12::infer_closed_keys(&mut inferred, state, raised_at)?;
-    // As with any assignment that expires, the users that the computer lists follow at its next change. That change finds
-    // their rows in the index, but not those of their other names.
-    let names = machine.user_names(Some(&inferred));
-    for gone in machine.user_names(Some(&stored)).iter().filter(|name| !names.contains(name)) {
-        state.delete::<UserMachine>(&UserMachine::row_key(gone, &machine.id));
-    }
-    note_former_users(state, &inferred.assignments, &stored.assignments)?;
-    if inferred.row != stored.row {
-        state.put(&inferred.row);
-    }
-    if inferred.usage != stored.usage {
-        inferred.usage.put(state, &machine.key());
+        page.iter().try_for_each(|machine| visit(state, machine))?;
     }
     Ok(())
 }

@@ -23,14 +23,20 @@ pub enum Export {
 pub struct Person {
     pub account: String,
     pub is_enabled: bool,
+    /// An export has shown the name as disabled. The source dates every key before that, so no import ties one to it.
+    pub has_left: bool,
 }
 
 pub struct Computer {
     pub name: String,
     serial: String,
     pub user: usize,
-    /// False once an officer has released the user whom only MBAM had named.
-    pub is_user_named: bool,
+    /// False if the user cannot count on the exports for a tie, until an officer assigns them.
+    pub is_tied: bool,
+    /// An officer has assigned the current key, so no import ties it to anybody else.
+    is_assigned: bool,
+    /// An import does not renew their ties.
+    former_users: BTreeSet<usize>,
     pub is_in_use: bool,
     /// Its keys, the current one last, each with those who had the computer while it was current.
     pub keys: Vec<(u64, BTreeSet<usize>)>,
@@ -66,7 +72,7 @@ pub struct Company {
 
 impl Company {
     pub fn new(seed: u64, export: Export, size: usize) -> Self {
-        let person = |number| Person { account: format!("user{number}"), is_enabled: true };
+        let person = |number| Person { account: format!("user{number}"), is_enabled: true, has_left: false };
         let mut company = Self {
             dice: Seeded::of(seed),
             export,
@@ -85,6 +91,8 @@ impl Company {
                 1 => (computer.objects[0].owner, computer.objects[0].enroller) = (None, None),
                 _ => {}
             }
+            // MBAM's users are only proposals.
+            computer.is_tied = computer.objects.last().is_some_and(|object| object.owner.is_some());
         }
         company
     }
@@ -113,10 +121,18 @@ impl Company {
             // An officer would have to release a leaver's name first.
             if self.people[former_holder].is_enabled {
                 self.story.push(format!("month {}: a joiner gets the name {account}", self.month));
-                self.people.push(Person { account, is_enabled: true });
+                let has_left = self.people[former_holder].has_left;
+                self.people.push(Person { account, is_enabled: true, has_left });
                 let name = format!("PC-N{}", self.number());
                 self.buy(name, self.people.len() - 1);
             }
+        }
+        for person in &mut self.people {
+            person.has_left |= !person.is_enabled;
+        }
+        for computer in &mut self.computers {
+            let user = &self.people[computer.user];
+            computer.is_tied &= user.is_enabled && (computer.is_assigned || !user.has_left);
         }
         released.retain(|leaver| !self.people[*leaver].is_enabled);
         released
@@ -182,12 +198,6 @@ impl Company {
         }
     }
 
-    pub fn note_release(&mut self, leaver: usize) {
-        for computer in self.computers.iter_mut().filter(|own| own.user == leaver) {
-            computer.is_user_named = computer.objects.last().is_some_and(|object| object.owner.is_some());
-        }
-    }
-
     fn buy(&mut self, name: String, user: usize) {
         let number = self.number();
         self.computers.push(Computer {
@@ -195,7 +205,9 @@ impl Company {
             name,
             serial: format!("SN{number}X"),
             user,
-            is_user_named: true,
+            is_tied: true,
+            is_assigned: false,
+            former_users: BTreeSet::new(),
             is_in_use: true,
             keys: vec![(number, BTreeSet::from([user]))],
             work_accounts: Vec::new(),
@@ -221,7 +233,7 @@ impl Company {
 
     /// As `Get-ADUser` exports them, the newest first.
     pub fn people_table(&self) -> String {
-        let row = |(number, Person { account, is_enabled }): (usize, &Person)| {
+        let row = |(number, Person { account, is_enabled, .. }): (usize, &Person)| {
             format!("{account}@corp.example,{account},S-1-5-21-1-2-3-{},{is_enabled}\n", 1_100 + number)
         };
         "UserPrincipalName,SamAccountName,SID,Enabled\n".to_owned()
@@ -252,7 +264,11 @@ impl Company {
             format!("{}\n", json!({ "value": managed })),
             keys,
         ];
-        if self.export == Export::ThreeFiles { files.into() } else { vec![files.concat()] }
+        match self.export {
+            // A device's new key is tied only once the source names its user again, so Entra's devices also come last.
+            Export::ThreeFiles => [&files[..], &files[..1]].concat(),
+            Export::OfManual | Export::WithoutPrimaryUsers => vec![files.concat()],
+        }
     }
 
     fn device(&self, object: &EntraObject, trust_type: &str, is_enabled: bool) -> Value {
@@ -289,13 +305,27 @@ impl Computer {
         self.keys.last().expect("one from the start").0
     }
 
+    /// How an officer names it. A retired laptop may have the same name.
+    pub fn label(&self) -> &str {
+        if self.objects.is_empty() { &self.name } else { &self.serial }
+    }
+
+    pub fn note_assignment(&mut self) {
+        (self.is_tied, self.is_assigned) = (true, true);
+    }
+
     fn hand_to(&mut self, user: usize) {
-        (self.user, self.is_user_named) = (user, true);
+        if user != self.user {
+            self.former_users.insert(self.user);
+            self.is_tied = !self.is_assigned && !self.former_users.contains(&user);
+            self.user = user;
+        }
         self.keys.last_mut().expect("one from the start").1.insert(user);
     }
 
     fn reinstall_for(&mut self, user: usize, key: u64) {
         self.keys.push((key, BTreeSet::new()));
+        (self.is_tied, self.is_assigned) = (!self.former_users.contains(&user), false);
         self.hand_to(user);
     }
 }

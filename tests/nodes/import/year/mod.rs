@@ -1,8 +1,11 @@
 //! A company's ordinary year, through the real commands: MBAM's export, and then exports of people, Entra and Intune after each
 //! month's changes. Nobody makes a mistake, so there is no undo and no restore.
 //!
+//! The exports must tie every user whom Entra names. An officer steps in only where the rule makes no tie: for MBAM's users, for
+//! someone who returns to the company or to a computer, and for the next user of a key that an officer has assigned.
+//!
 //! A new seed can fail if a user is renamed and disabled in one month, and is later rehired. `ImportedAccount::is_rename` describes this
-//! known fault, and `STRONGROOM_SEED=7091332` shows it with separate files.
+//! known fault.
 
 mod company;
 
@@ -58,7 +61,12 @@ async fn play(export: Export, seed: u64) {
         // An officer acts on the morning after the imports.
         for leaver in released {
             done(&year.test.strongroom("officer", &[1], &["person", "release", &year.company.upn(leaver)]));
-            year.company.note_release(leaver);
+        }
+        if month == 0 {
+            year.check_lists();
+            year.confirm_proposals();
+        } else {
+            year.assign_users_without_ties();
         }
         year.check_who_finds_keys().await;
         year.check_lists();
@@ -86,6 +94,38 @@ impl Year {
         );
     }
 
+    /// The manual's last step of a migration from MBAM.
+    fn confirm_proposals(&mut self) {
+        let proposals =
+            done(&self.test.strongroom("officer", &[1], &["machine", "unassigned", "--proposed"]));
+        self.run("officer", &["machine", "user", "add", "--from"], &proposals.to_string());
+        for computer in self.company.computers.iter_mut().filter(|own| !own.is_tied) {
+            computer.note_assignment();
+        }
+    }
+
+    /// An officer assigns the users whom the exports do not tie. A rehire must have got no key back by then.
+    fn assign_users_without_ties(&mut self) {
+        let unassigned = done(&self.test.strongroom("officer", &[1], &["machine", "unassigned"])).to_string();
+        for place in 0..self.company.computers.len() {
+            let computer = &self.company.computers[place];
+            let (person, user) = (&self.company.people[computer.user], self.company.upn(computer.user));
+            if computer.is_tied || !computer.is_in_use || !person.is_enabled {
+                continue;
+            }
+            self.expect(
+                !person.has_left || unassigned.contains(&key(computer.current_key()).to_string()),
+                &format!("{user} has left, but the key of {} still goes to somebody", computer.name),
+            );
+            done(&self.test.strongroom(
+                "officer",
+                &[1],
+                &["machine", "user", "add", computer.label(), &user],
+            ));
+            self.company.computers[place].note_assignment();
+        }
+    }
+
     /// The help desk finds for each person the current keys of their computers, and no key that was not theirs.
     async fn check_who_finds_keys(&self) {
         let (desk, mut faults) = (self.test.client_as(Role::Helpdesk, "desk", 1), Vec::new());
@@ -96,9 +136,7 @@ impl Year {
                     .iter()
                     .filter(|own| own.user == number && own.is_in_use && person.is_enabled),
             );
-            let needed = BTreeSet::from_iter(
-                own.iter().filter(|own| own.is_user_named).map(|own| key(own.current_key()).to_string()),
-            );
+            let needed = BTreeSet::from_iter(own.iter().map(|own| key(own.current_key()).to_string()));
             let had = own.iter().flat_map(|own| &own.keys).filter(|(_, users)| users.contains(&number));
             let allowed = BTreeSet::from_iter(had.map(|(own, _)| key(*own).to_string()));
             for user in [self.company.upn(number), format!(r"CORP\{}", person.account)] {
@@ -132,10 +170,7 @@ impl Year {
             all.len() == in_use.len(),
             &format!("{} computers are counted as {}: {all:?}", in_use.len(), all.len()),
         );
-        let lacking = in_use
-            .iter()
-            .filter(|own| !own.is_user_named || !self.company.people[own.user].is_enabled)
-            .count();
+        let lacking = in_use.iter().filter(|own| !own.is_tied).count();
         self.expect(
             unassigned.len() == lacking,
             &format!("{lacking} computers lack a user, but these are listed: {unassigned:?}"),
@@ -144,7 +179,7 @@ impl Year {
 
     /// Real reveals agree: the user gets the current key, and its former users do not.
     fn check_reveals(&self) {
-        for computer in self.company.computers.iter().filter(|own| own.is_in_use && own.is_user_named) {
+        for computer in self.company.computers.iter().filter(|own| own.is_in_use) {
             let (number, users) = computer.keys.last().expect("a key");
             for person in users {
                 let (id, user) = (key(*number).to_string(), self.company.upn(*person));

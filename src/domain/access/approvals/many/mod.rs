@@ -324,11 +324,10 @@ impl ManyRequest {
         rows: &dyn Rows,
         members: &Members,
         after: Option<&MachineId>,
-        at: Timestamp,
     ) -> Result<Page, StateError> {
         let policy = policy::in_force(rows)?;
         let check =
-            GrantCheck { many: self, policy: &policy, demands: ApprovalPatterns::of(&policy), members, at };
+            GrantCheck { many: self, policy: &policy, demands: ApprovalPatterns::of(&policy), members };
         let (mut page, mut last) = (Page::default(), None);
         // Each computer takes at least one line, so the extra computer only shows that more follow.
         for machine in self.machines(rows, after, PAGE_KEYS_MAX + 1)? {
@@ -355,9 +354,8 @@ impl ManyRequest {
         rows: &dyn Rows,
         (policy, members): (&Policy, &Members),
         ids: &[KeyId],
-        at: Timestamp,
     ) -> Result<Option<Vec<KeyRecord>>, StateError> {
-        let check = GrantCheck { many: self, policy, demands: ApprovalPatterns::of(policy), members, at };
+        let check = GrantCheck { many: self, policy, demands: ApprovalPatterns::of(policy), members };
         let mut covered = Vec::new();
         for id in ids {
             match keys::lookup::key(rows, *id)? {
@@ -386,7 +384,6 @@ struct GrantCheck<'a> {
     policy: &'a Policy,
     demands: ApprovalPatterns<'a>,
     members: &'a Members,
-    at: Timestamp,
 }
 
 impl GrantCheck<'_> {
@@ -431,7 +428,7 @@ impl GrantCheck<'_> {
         } else if self.is_from_elsewhere(rows, key)? {
             Some(Omission::Moved)
         } else {
-            self.demands.apply_to(rows, key, self.at)?.then_some(Omission::NeedsApproval)
+            self.demands.apply_to(rows, key)?.then_some(Omission::NeedsApproval)
         })
     }
 
@@ -455,5 +452,5 @@ fn is_current(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
         && matches!(key.state, KeyState::Active | KeyState::Disclosed | KeyState::Pending)
         && !key.volume.as_str().starts_with(VolumeId::REMOVABLE_PREFIX)
         && access::records::lookup::access(rows, &key.machine)?
-            .is_none_or(|access| access.closed_keys.iter().all(|closed| closed.key_id != key.id)))
+            .is_none_or(|access| !access.closed_keys.contains(&key.id)))
 }

@@ -1,22 +1,17 @@
 //! Decides what a row with a source ID changes. `apply::machines::sources` carries the change out.
 
-use strongroom_values::ids::{MachineId, RequestId, Timestamp};
+use strongroom_values::ids::{MachineId, RequestId};
 
 use super::plan::Candidate;
-use super::{SourceLink, has_no_device, is_withheld, renames_of, source_ids_of, stated_ids_of};
-use crate::access::computer::Computer;
-use crate::access::matching::mixed_records::rename_may_mix_computers;
+use super::{SourceLink, has_no_device, is_withheld, source_ids_of, stated_ids_of};
 use crate::access::names::NamedMachine;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::lookup;
 use crate::access::records::machine_access::{FORMER_IDS_MAX, MachineAccess, SOURCE_IDS_MAX};
-use crate::access::records::usage::Usage;
-use crate::access::records::witnesses::imports_supporting_id;
 use crate::keys::rotation::first_keys_of;
-use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, UNRECORDED};
+use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
-use crate::state::keyed::KeyedRow as _;
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::state::{Rows, StateError};
 
 /// What a [`SourceLink`] changes.
 pub(crate) enum LinkChange {
@@ -28,13 +23,8 @@ pub(crate) enum LinkChange {
     Rename(MachineId),
     /// One more import states an ID that the row's computer already has.
     Restated,
-    /// The row has only the ID and this key, which other imports have stored under the same computer. That confirms the
-    /// ID.
-    Agrees(Box<KeyRecord>),
     /// These keys were matched to the row's computer by the ID alone.
     Followed(Vec<KeyRecord>),
-    /// These keys are stored under the row's name, but belong to another device with that name.
-    OfNamesake(Vec<KeyRecord>),
 }
 
 impl SourceLink {
@@ -53,35 +43,13 @@ impl SourceLink {
             .zip(import)
             .and_then(|((_, listed), current)| (!listed.contains(&current)).then_some(listed));
         let is_unstated = other_imports.is_some_and(|listed| listed.len() < CLAIMS_MAX);
-        let renames = renames_of(rows, &id)?;
-        let confirms = |import| {
-            renames
-                .guesses
-                .iter()
-                .any(|guess| self.supports_guess(guess, &renames) && guess.said_by.would_add(import))
-        };
-        let restated =
-            (is_unstated || (has_id && import.is_some_and(confirms))).then_some(LinkChange::Restated);
+        let restated = is_unstated.then_some(LinkChange::Restated);
         if self.is_apart && !(has_id && ids.len() == 1) {
-            let keys = self.keys_of_namesake(rows, &id, has_id)?;
-            return Ok((!keys.is_empty()).then_some(LinkChange::OfNamesake(keys)));
+            return Ok(None);
         }
         if !self.lacks_machine() {
             return Ok(self.change_of_machine(rows)?.or(restated));
         }
-        let came_with_id = |claims: &[KeyClaim], past: &KeyPast| {
-            let stated = past.devices.iter().filter(|device| Some(device.fact) == self.source.guid());
-            let mut imports_of_id =
-                Vec::from_iter(stated.map(|device| &device.imports).chain(other_imports).flatten().copied());
-            imports_of_id.extend(import.into_iter().chain([UNRECORDED]));
-            // The ID lists only the first of many imports. So if some claims are unrecorded, only the first claim is
-            // compared.
-            let compared = if claims.iter().all(KeyClaim::is_recorded) { claims } else { &claims[..1] };
-            other_imports.is_some()
-                && compared
-                    .iter()
-                    .all(|claim| claim.import.is_some_and(|claimant| imports_of_id.contains(&claimant)))
-        };
         let mut followed = Vec::new();
         for key in if has_id { self.keys_on(rows, &id)? } else { Vec::new() } {
             let past = KeyPast::of(rows, key.id)?;
@@ -98,27 +66,11 @@ impl SourceLink {
                 claims if !claims.iter().any(KeyClaim::is_recorded) && is_withheld(rows, &key)? => {
                     followed.push(key)
                 }
-                // The key came from the same imports as the ID, so it cannot confirm the ID.
-                claims if !claims.is_empty() && came_with_id(claims, &past) => followed.push(key),
                 // The key was there before, so this row shows that the ID is right.
-                _ => return Ok(self.agreement(rows, import, key)?.or(restated)),
+                _ => return Ok(restated),
             }
         }
         Ok((!followed.is_empty()).then_some(LinkChange::Followed(followed)))
-    }
-
-    /// [`LinkChange::Agrees`], if the agreement must be recorded for a later undo.
-    fn agreement(
-        &self,
-        rows: &dyn Rows,
-        import: Option<RequestId>,
-        key: KeyRecord,
-    ) -> Result<Option<LinkChange>, StateError> {
-        if !import.map_or(Ok(false), |import| self.is_new_use(rows, import, &key.machine))? {
-            return Ok(None);
-        }
-        let computer = Computer::read(rows, &rows.required(&key.machine.row_key())?, Timestamp(0))?;
-        Ok((!computer.imports_supporting_key(rows, &key)?.is_none()).then(|| LinkChange::Agrees(key.into())))
     }
 
     /// The keys of `machine` that the row may mean. If the row has no key ID, these are all keys whose ID was derived
@@ -130,33 +82,6 @@ impl SourceLink {
         };
         keys.retain(|key| key.machine == *machine && (self.key.is_some() || key.id.is_derived()));
         Ok(keys)
-    }
-
-    /// The copies of the row's key that earlier imports have stored under `machine`. `has_id` says whether that
-    /// computer has the row's source ID.
-    fn keys_of_namesake(
-        &self,
-        rows: &dyn Rows,
-        machine: &MachineId,
-        has_id: bool,
-    ) -> Result<Vec<KeyRecord>, StateError> {
-        let (mut keys, mut found) = (self.keys_on(rows, machine)?, Vec::new());
-        let apart = first_keys_of(rows, &self.source, KEYS_PER_MACHINE_MAX)?;
-        if self.key.is_none() && !has_id {
-            keys.clear();
-        }
-        let is_copy = |key: &KeyRecord| apart.iter().any(|original| original.fingerprint == key.fingerprint);
-        keys.extend(first_keys_of(rows, machine, KEYS_PER_MACHINE_MAX)?.into_iter().filter(is_copy));
-        let access = lookup::access(rows, machine)?;
-        for key in keys {
-            if access.as_ref().is_none_or(|access| access.rests_on_imports(&key))
-                && !KeySources::read(rows, key.id)?.is_vouched()
-                && KeyPast::of(rows, key.id)?.namesake.is_none_or(|namesake| namesake.since.0 > 0)
-            {
-                found.push(key);
-            }
-        }
-        Ok(found)
     }
 
     /// Whether `machine` has other Entra devices, and all are older than the row's device.
@@ -192,8 +117,6 @@ impl SourceLink {
             && access.assignments.is_empty()
             && access.serial.is_none()
             && access.former_ids.iter().all(MachineId::is_source_id);
-        let supporting =
-            Usage::read(rows, &holder.row_key())?.map(|usage| imports_supporting_id(&usage, &self.source));
         let is_renamed = (has_id || (!is_known && self.source.has_host_of(&holder)))
             && (is_only_id || self.is_newest_device_of(rows, &holder)?)
             // The row may have created an empty record with the new name while the rename awaited approval.
@@ -201,15 +124,12 @@ impl SourceLink {
             && source_ids_of(rows, &id)?.is_empty()
             && has_no_device(rows, &id)?
             && !self.source.is_source_number()
-            && !supporting.unwrap_or_default().await_undo(rows)?
             && access.serial.iter().zip(&self.label.serial).all(|(stored, stated)| stored.has_host_of(stated))
             // Do not go back to a former name: either an officer has renamed the computer, or this file is older.
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {
             () if is_only_imported && has_only_keys => Some(LinkChange::Join(holder)),
-            () if is_only_imported && is_renamed && !rename_may_mix_computers(rows, &holder, &id)? => {
-                Some(LinkChange::Rename(holder))
-            }
+            () if is_only_imported && is_renamed => Some(LinkChange::Rename(holder)),
             () if self.source.is_source_number() => {
                 (takes_id && !holders.contains(&id) && !self.source.has_host_of(&holder))
                     .then_some(LinkChange::Id(None))

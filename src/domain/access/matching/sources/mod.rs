@@ -14,8 +14,7 @@
 //!   it follows the newest: the stale devices keep the old name in Entra, and change nothing here. In no other case
 //!   does an ID move a key.
 //! - If an earlier file had another device with the same name, the row's device is that computer if it is newer, or
-//!   shares its serial number or a key. Otherwise it is a separate computer, stored under its GUID. Wherever its keys
-//!   are stored, the [listings](crate::access::records::listings) deny them to the other device's users.
+//!   shares its serial number or a key. Otherwise it is a separate computer, stored under its GUID.
 //!
 //! The first imports that state an ID support it. When they are undone, the keys that were matched by the ID move back
 //! under it.
@@ -41,10 +40,8 @@ use strongroom_values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, Us
 pub(crate) use self::change::LinkChange;
 use crate::access::credentials::enrolment::devices_of;
 use crate::access::names::{NamedMachine, machines_of_host, resolve};
-use crate::access::records::guesses::{Evidence, Guess};
 use crate::access::records::labels::MachineLabel;
 use crate::access::records::lookup;
-use crate::access::records::renames::Renames;
 use crate::access::records::usage::Usage;
 use crate::keys::{self, KeyRecord};
 use crate::machines;
@@ -108,16 +105,6 @@ impl SourceLink {
         }
     }
 
-    /// Whether the row supports `guess`, which is one of the guesses in `renames`. The row may use any name of the
-    /// record, unless one of those names is itself a guess that an undo can refute.
-    pub(crate) fn supports_guess(&self, guess: &Guess, renames: &Renames) -> bool {
-        let has_sure_names =
-            renames.guesses.iter().all(|other| other.evidence == Evidence::Row || !other.is_open());
-        !self.is_apart
-            && (guess.is_supported_by_row(&self.label.machine, &self.source)
-                || (has_sure_names && !self.lacks_machine() && guess.is_of_label(&self.source)))
-    }
-
     /// Whether the row has only the source ID, and neither a name nor a serial number.
     pub(crate) fn lacks_machine(&self) -> bool {
         self.label.serial.is_none() && self.source.has_host_of(&self.label.machine)
@@ -150,11 +137,6 @@ pub(crate) fn stated_ids_of(
     machine: &MachineId,
 ) -> Result<BTreeMap<MachineId, Vec<RequestId>>, StateError> {
     Ok(Usage::shared(rows, &machine.row_key())?.map(|usage| usage.source_imports.clone()).unwrap_or_default())
-}
-
-/// [`Usage::renames`] of `machine`.
-pub(crate) fn renames_of(rows: &dyn Rows, machine: &MachineId) -> Result<Renames, StateError> {
-    Ok(Usage::shared(rows, &machine.row_key())?.map(|usage| usage.renames.clone()).unwrap_or_default())
 }
 
 /// The source IDs among the former ids of `machine`, the oldest first.

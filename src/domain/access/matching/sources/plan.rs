@@ -9,7 +9,7 @@ use strongroom_values::ids::{MachineId, RequestId};
 use super::{LinkChange, RowDetails, SourceLink, is_withheld};
 use crate::access::computer::listings::Listings;
 use crate::access::names::NamedMachine;
-use crate::access::records::listings::{DeviceFact, Listing, Tie};
+use crate::access::records::listings::{DeviceFact, Link, Listing};
 use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::undos::undone_among;
@@ -185,7 +185,7 @@ impl SourceLink {
 
     /// The row as a listing; `None` unless it is about an Entra device.
     fn listing(&self, row: &RowDetails) -> Option<Listing> {
-        self.source.guid().map(|device| Listing::new(device, &row.users, row.seen_at, Tie::Own))
+        self.source.guid().map(|device| Listing::new(device, &row.users, row.seen_at, Link::Own))
     }
 
     /// The computer under which the row's key is stored; `None` if only undone imports have put the key there.

@@ -74,7 +74,7 @@ impl Computer {
                 earlier.min_by_key(|device| self.retention_rank(device, now)).map(|device| device.id);
             self.row.devices.retain(|device| Some(device.id) != dropped);
             self.usage.installations.retain(|installation| installation.device != dropped);
-            self.end(now, EndCause::DeviceGone, |old| old.source.device() == dropped);
+            self.assignments.end(now, EndCause::DeviceGone, |old| old.source.device() == dropped);
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Compares the drives in a device's report with the escrowed keys, to find out which drives are locked and which keys
 //! have left the computer.
 
-use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
+use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::secrets::SecretKind;
 use strongroom_values::words::{Conversion, Protection, VolumeKind};
@@ -28,18 +28,13 @@ pub(crate) struct ObsoleteKeys {
 }
 
 /// Whether a reported drive is locked. A locked drive shows its protectors, but not its protection or encryption state.
-pub fn is_locked(volume: &VolumeReport) -> bool {
+pub(crate) fn is_locked(volume: &VolumeReport) -> bool {
     volume.kind != VolumeKind::Os
         && (volume.protection, volume.conversion) == (Protection::Unknown, Conversion::Unknown)
 }
 
-/// The locked drives of `report`.
-pub(crate) fn locked_in(report: &MachineReport) -> Vec<VolumeId> {
-    report.volumes.iter().filter(|volume| is_locked(volume)).map(|volume| volume.volume.clone()).collect()
-}
-
 /// The reported volume that `key` is on.
-fn volume_of<'r>(report: &'r MachineReport, key: &KeyRecord) -> Option<&'r VolumeReport> {
+pub(crate) fn volume_of<'r>(report: &'r MachineReport, key: &KeyRecord) -> Option<&'r VolumeReport> {
     let is_named = |volume: &&VolumeReport| {
         // No device lists a key under an ID that the cluster derived, so such a key is matched by its volume's name.
         (volume.recovery_keys.is_none() || key.id.is_derived()) && volume.volume.is_same(&key.volume)
@@ -63,11 +58,7 @@ impl Computer {
         let Some(id) = device else {
             self.note_locks(device, report, &keys, now);
             // A manually issued certificate may survive a reinstallation, so only the keys can show that one happened.
-            let before = self.new_volume_at;
-            self.check_volume(rows, (machine, None), (report, at), now)?;
-            if self.new_volume_at > before {
-                self.forget_days_of_former_users();
-            }
+            self.check_volume(rows, machine, (report, at), now)?;
             return Ok(None);
         };
         if self.is_rejected(device) {
@@ -95,9 +86,7 @@ impl Computer {
                 Some(volume) if is_proved && !is_locked(volume) => self.reopen(key.id),
                 // The key must be older than the report, or the device may have escrowed it after making the report.
                 None if made_at(rows, key)? < at && self.has_left(device, report, key, &salvaged) => {
-                    // If this device has not sent the key, none of its users ever had it.
-                    let closed_at = if is_proved { now } else { self.first_check_in_at(device) };
-                    self.close(key.id, closed_at);
+                    self.close(key.id, now);
                     to_retire
                         .extend((!is_proved || self.sent_after_reveal(device, key.id)).then_some(key.id));
                 }
@@ -112,12 +101,8 @@ impl Computer {
             .filter(|key| key.state == KeyState::Active && self.has_proved(device, key.id));
         let successor = proved.max_by_key(|key| key.position).map(|key| key.id);
         let listed = system.recovery_keys.clone().unwrap_or_else(|| system_keys.map(|key| key.id).collect());
-        self.system_volume = Some(SystemVolume {
-            volume: system.volume.clone(),
-            keys: listed,
-            is_checked: true,
-            doubted_since: None,
-        });
+        self.system_volume =
+            Some(SystemVolume { volume: system.volume.clone(), keys: listed, is_checked: true });
         let successor = successor.filter(|_| !to_retire.is_empty());
         Ok(successor.map(|successor| ObsoleteKeys { keys: to_retire, successor }))
     }
@@ -246,22 +231,6 @@ impl Computer {
             Some(_) => {
                 (would_be_listed || !is_present)
                     && senders.all(|other| self.replacement_of(other.device).is_some())
-            }
-        }
-    }
-
-    /// Clears the days of use of former users, so that sign-ins on an earlier disk make nobody the primary user of this
-    /// one. Only callers with manually issued certificates need this.
-    fn forget_days_of_former_users(&mut self) {
-        let Self { row, usage, .. } = self;
-        for account in usage
-            .installations
-            .iter_mut()
-            .filter(|installation| installation.device.is_none())
-            .flat_map(|installation| &mut installation.accounts)
-        {
-            if !row.current().any(|assignment| account.names.contains(&assignment.user)) {
-                account.days.clear();
             }
         }
     }

@@ -7,12 +7,12 @@ use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
 use strongroom_values::key_state::KeyState;
 
 use crate::access::computer::Computer;
-use crate::access::records::devices::{KnownDevice, PROVED_KEYS_MAX, TrustLevel, remember_key};
+use crate::access::records::devices::{KnownDevice, TrustLevel, remember_key};
 use crate::access::records::drives::is_data_drive;
 use crate::access::records::lookup::made_at;
 use crate::access::records::machine_access::MachineAccess;
+use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
-use crate::keys::{KeyRecord, lookup};
 use crate::state::{Rows, StateError};
 
 impl Computer {
@@ -28,16 +28,7 @@ impl Computer {
             self.doubt_sole_devices(|_| key.kind.opens_volume());
             return Ok(());
         };
-        let mut holders = self.earlier_holders_of_drive(rows, id, &key.volume)?;
-        holders.push(id);
-        // A flood of new keys must not push out the keys that an earlier holder has sent itself.
-        let has_room = |holder: &KnownDevice| holder.id == id || holder.proved.len() < PROVED_KEYS_MAX / 2;
-        for holder in
-            self.row.devices.iter_mut().filter(|other| holders.contains(&other.id) && has_room(other))
-        {
-            remember_key(&mut holder.proved, key.id);
-        }
-        // A fleet key names no users, so its keys are useful only if imported and officer-assigned users get them.
+        self.note_proof(id, key.id, false);
         let is_only_fleet = self.is_fleet(id) && !self.has_agent(rows)?;
         if !is_only_fleet && !self.is_authoritative(device) {
             self.withhold(&[key.id]);
@@ -50,37 +41,6 @@ impl Computer {
         let keys = crate::keys::rotation::recent_keys_of(rows, &self.machine)?;
         let mut current = self.current_keys(&keys).map(|stored| &stored.key);
         Ok(current.any(|key| key.escrowed_by.role == Role::Agent && !self.withheld.contains(&key.id)))
-    }
-
-    /// The devices from which the device `id` has taken over the drive `volume`. Their users also get its next keys.
-    fn earlier_holders_of_drive(
-        &self,
-        rows: &dyn Rows,
-        id: DeviceId,
-        volume: &VolumeId,
-    ) -> Result<Vec<DeviceId>, StateError> {
-        let mut holders = Vec::new();
-        for earlier in self.usage.installations.iter().filter(|other| self.has_successor(other, Some(id))) {
-            let Some(holder) = earlier.device.and_then(|id| self.device(id)) else { continue };
-            // Skip a different installation: its system drive may have become a data drive beside the new system drive.
-            if !is_data_drive(volume)
-                && Some(earlier.began_at) != self.usage.of(Some(id)).map(|later| later.began_at)
-            {
-                continue;
-            }
-            let (mut shared, mut revealed) = (Vec::new(), Vec::new());
-            for key in holder.proved.iter().filter(|key| self.has_proved(Some(id), **key)) {
-                shared.extend(lookup::key(rows, *key)?.filter(|key| key.volume.is_same(volume)));
-            }
-            // Compare fingerprints, because a revealed secret may have been sent again under another ID.
-            for key in &earlier.learnt {
-                revealed.extend(lookup::key(rows, *key)?.map(|key| key.fingerprint));
-            }
-            if shared.iter().any(|key| !revealed.contains(&key.fingerprint)) {
-                holders.push(holder.id);
-            }
-        }
-        Ok(holders)
     }
 
     /// Records that `device` has sent the secret of `key`, one of the escrowed `keys`, for its drive `volume`. This can

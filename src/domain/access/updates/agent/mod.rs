@@ -5,12 +5,10 @@
 //! |---|---|
 //! | `devices` | adds devices, and changes how far they are trusted |
 //! | `keys` | what a new or resent key proves about its sender |
-//! | `sign_ins` | turns reported users into accounts and assignments |
 //! | `drives` | finds locked drives, and keys that have left the computer |
 //! | `system_volume` | detects a reinstallation from the keys alone, for callers without a device |
 
 pub(crate) mod devices;
 pub(crate) mod drives;
 pub(crate) mod keys;
-pub(crate) mod sign_ins;
 pub(crate) mod system_volume;

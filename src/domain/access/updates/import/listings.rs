@@ -1,13 +1,9 @@
-//! Records which Entra devices imports have listed under a computer's name, and which devices a key belongs to. The
-//! decision uses these [listings](crate::access::records::listings) to keep devices with the same name apart.
+//! Records which Entra devices imports have [listed](crate::access::records::listings) under a computer's name.
 
 use std::collections::BTreeSet;
 
-use uuid::Uuid;
-
 use crate::access::computer::Computer;
-use crate::access::records::key_past::KeyPast;
-use crate::access::records::listings::{DEVICES_OF_KEY_MAX, LISTINGS_MAX, Listing, Stated, Tie, user_hash};
+use crate::access::records::listings::{LISTINGS_MAX, Link, Listing, Stated, user_hash};
 use crate::access::records::undos::undone_among;
 use crate::keys::sources::CLAIMS_MAX;
 use crate::state::{Rows, StateError};
@@ -36,26 +32,12 @@ impl Computer {
                 });
                 let is_needed = listing.users.iter().any(|user| users.contains(user))
                     || (newest.is_some() && listing.seen_at == newest);
-                (!is_repeated, is_needed, listing.tie >= Tie::Own, listing.seen_at)
+                (!is_repeated, is_needed, listing.tie >= Link::Own, listing.seen_at)
             };
             let least = (0..listings.len()).min_by_key(importance).unwrap_or_default();
             listings.remove(least);
         }
         listings
-    }
-}
-
-impl KeyPast {
-    /// The key's Entra devices after adding `new`.
-    pub(crate) fn devices_with(
-        &self,
-        rows: &dyn Rows,
-        new: Stated<Uuid>,
-    ) -> Result<Vec<Stated<Uuid>>, StateError> {
-        let mut devices = new.added_to(rows, &self.devices)?;
-        // The first devices stay, so that further rows cannot take the key away from its user.
-        devices.truncate(DEVICES_OF_KEY_MAX);
-        Ok(devices)
     }
 }
 
@@ -69,7 +51,6 @@ impl<T: Clone + PartialEq> Stated<T> {
         }
         match facts.iter_mut().find(|old| old.fact == self.fact) {
             Some(old) => {
-                old.waits_since = old.waits_since.min(self.waits_since);
                 let new = Vec::from_iter(self.imports.into_iter().filter(|new| !old.imports.contains(new)));
                 // The list is full of undone imports, so make room for the new ones.
                 if !old.is_certain(&undone) {

@@ -37,6 +37,6 @@ impl MachineAccess {
             .filter(|device| device.id == id)
             .for_each(|device| device.standing = TrustLevel::Rejected);
         self.withhold(&keys);
-        self.end(now, EndCause::DeviceGone, |old| old.source.device() == Some(id));
+        self.assignments.end(now, EndCause::DeviceGone, |old| old.source.device() == Some(id));
     }
 }

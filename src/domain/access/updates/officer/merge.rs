@@ -1,13 +1,12 @@
 //! Merges two records of the same computer, for example after a rename.
 
-use strongroom_values::order::Order as _;
 use strongroom_values::words::TpmState;
 
 use crate::access::computer::Computer;
 use crate::access::records::devices::{KnownDevice, remember_key};
 use crate::access::records::key_past::KEPT_PATTERNS_MAX;
 use crate::access::records::machine_access::{FORMER_IDS_MAX, MachineAccess};
-use crate::access::records::usage::{Account, Usage};
+use crate::access::records::usage::Usage;
 
 impl MachineAccess {
     /// Adds the contents of `other`, which is the same computer under another ID.
@@ -19,16 +18,15 @@ impl MachineAccess {
         self.former_ids.extend(other.former_ids.into_iter().chain([other.machine]));
         self.former_ids.retain(|former| *former != self.machine);
         self.former_ids.drain(..self.former_ids.len().saturating_sub(FORMER_IDS_MAX));
-        self.imports.extend(other.imports);
-        self.imports.order_by_key(|statement| statement.at);
-        self.bound_statements();
+        other.imports.0.into_iter().for_each(|import| self.imports.add(import));
+        self.object_keys.extend(other.object_keys);
         other.confirmed.into_iter().for_each(|key| remember_key(&mut self.confirmed, key));
         self.shared.extend(other.shared);
-        self.assignments.extend(other.assignments);
+        self.assignments.extend(other.assignments.0);
         let new_devices = other.devices.into_iter().filter(|device| self.device(device.id).is_none());
         self.devices.extend(new_devices.collect::<Vec<_>>());
         self.withhold(&other.withheld);
-        other.closed_keys.into_iter().for_each(|closed| self.add_closed_key(closed));
+        self.closed_keys.extend(other.closed_keys);
         self.claimed_names.extend(other.claimed_names);
         other.names.iter().for_each(|name| self.note_name(name));
         self.serial = self.serial.take().or(other.serial);
@@ -39,7 +37,6 @@ impl MachineAccess {
         if self.tpm == TpmState::Unknown {
             self.tpm = other.tpm;
         }
-        self.new_volume_at = self.new_volume_at.max(other.new_volume_at);
         // If both have a report, either may be the stored one now. The device's next report settles that.
         (self.reporter, self.system_volume) = match (self.reporter, other.reporter) {
             (None, reporter) => (reporter, other.system_volume),
@@ -56,7 +53,6 @@ impl Computer {
         other.note_installations_after(self);
         self.row.absorb(other.row);
         self.usage.absorb(other.usage);
-        self.usage.renames.uses.retain(|id, _| *id == self.row.machine || self.row.former_ids.contains(id));
     }
 
     /// Prepares a merge. A device that was the first installation in this record becomes a later one if `other` has an
@@ -89,16 +85,8 @@ impl Usage {
         self.listed_serial = self.listed_serial.take().or(other.listed_serial);
         self.retired_by_import_at = self.retired_by_import_at.or(other.retired_by_import_at);
         self.unit_import = self.unit_import.or(other.unit_import);
-        self.observed_since = self.observed_since.max(other.observed_since);
         self.source_imports.extend(other.source_imports);
-        self.repetitions.extend(other.repetitions);
         self.listings.extend(other.listings);
-        self.renames.absorb(other.renames);
-        other.lost_users.into_iter().for_each(|lost| self.note_lost_user(lost));
-        for (user, time) in other.waiting_ends {
-            let merged = self.waiting_ends.entry(user).or_insert(time);
-            *merged = merged.with(time);
-        }
         if let Some((time, patterns)) = other.imported_needs {
             let needs = self.imported_needs.get_or_insert((time, Vec::new()));
             needs.0 = needs.0.with(time);
@@ -117,11 +105,6 @@ impl Usage {
                 Some(existing) => {
                     existing.heard_at = existing.heard_at.max(installation.heard_at);
                     existing.learnt.extend(installation.learnt);
-                    let is_new = |new: &Account| {
-                        !existing.accounts.iter().any(|account| account.is_called(&new.names))
-                    };
-                    let new = Vec::from_iter(installation.accounts.into_iter().filter(is_new));
-                    existing.accounts.extend(new);
                 }
                 None => self.installations.push(installation),
             }
@@ -129,11 +112,6 @@ impl Usage {
         for locked in other.locked {
             if self.locked(locked.key_id).is_none() {
                 self.locked.push(locked);
-            }
-        }
-        for order in other.orders {
-            if self.officer_assignment_of(&order.user).is_none() {
-                self.orders.push(order);
             }
         }
     }

@@ -140,7 +140,7 @@ pub(crate) fn revoke_device(context: &mut ApplyContext<'_>, device: DeviceRecord
     if let Some(machine) = machine_of(context, &device)? {
         let (id, at) = (Some(device.id()), context.at);
         edit(context, &machine, |access| {
-            access.end(at, EndCause::DeviceGone, |assignment| assignment.source.device() == id);
+            access.assignments.end(at, EndCause::DeviceGone, |assignment| assignment.source.device() == id);
             access.note_revoked(device.id());
             access.request_volume_check();
         })?;

@@ -24,7 +24,6 @@ use strongroom_values::order::Order as _;
 
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
-use crate::access::matching::mixed_records::rename_may_mix_computers;
 use crate::access::{MachineAccess, approvals};
 use crate::apply::access::access_of;
 use crate::apply::control::import_limit::ChangePermit;
@@ -157,14 +156,11 @@ pub(super) fn classify_copy(
     };
     let has_old_name = other.former_ids.iter().any(|former| former.has_host_of(&escrow.machine));
     if has_old_name && is_repeated && !offer.notes.overrules {
-        // If a restore has lost a rename, the old name may now belong to another computer.
-        let is_in_doubt = !other.usage.renames.lost.is_empty();
-        return Ok(if is_in_doubt { repeated_without_user() } else { repeated(true, offer.notes) });
+        return Ok(repeated(true, offer.notes));
     }
     let may_be_renamed = copy.id == escrow.key_id
-        && !other.is_named_by(import)
-        && !other.is_only_salvaged(copy.id)
-        && !rename_may_mix_computers(context.state, &copy.machine, &escrow.machine)?
+        && !other.imports.0.contains(&import)
+        && !other.is_withheld_without_sender(copy.id)
         && (imports::is_new_machine(context, &escrow.machine)? || ChangePermit::is_granted(context, &copy.machine, describe_rename(&escrow.machine))?)
         // One misfiled key must not merge a computer that is in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()

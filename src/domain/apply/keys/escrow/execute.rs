@@ -1,5 +1,6 @@
 //! Makes the changes for a classified escrow, and builds the reply.
 
+use strongroom_values::deposit::RowNotes;
 use strongroom_values::ids::{MachineId, RequestId, Role};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
@@ -7,12 +8,11 @@ use strongroom_values::refusal::Refusal;
 use super::classify::{self, Case, differences, has_package, sealed_with_old_key};
 use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
 use super::{DISPUTED_MAX, Offer, store};
-use crate::access::records::guesses::Evidence;
 use crate::apply::access::{AccessEdit, access_of, denials};
 use crate::apply::control::import_limit::ChangePermit;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{capacity, copies, rotation};
-use crate::apply::machines::{guesses, holds, imports, machine, merge};
+use crate::apply::machines::{holds, imports, machine, merge};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -184,7 +184,7 @@ fn resolve_copy(
         CopyCase::Moves if offer.import.is_some() => imports::claim_move(context, offer, copy, new_place())?,
         CopyCase::Moves => drop(refile::move_to_place(context, copy, new_place())?),
         CopyCase::JoinsMachines => {
-            guesses::make(context, (&copy.machine, machine), Evidence::Key(copy.id), merge::join)?;
+            merge::join(context, &copy.machine, machine)?;
         }
         CopyCase::RenamesMachine => {
             // A rename may require approval, because the computer gets the users, the OU and the groups of the new
@@ -199,7 +199,9 @@ fn resolve_copy(
                 );
                 return Err(Refusal::Conflict(why).into());
             };
-            guesses::make(context, (&copy.machine, machine), Evidence::Key(copy.id), merge::rename)?;
+            let others = holds::hold_other_imports(context, copy)?;
+            merge::rename(context, &copy.machine, machine)?;
+            others.into_iter().try_for_each(|key| holds::hold_for(context, key, Some(machine)).map(drop))?;
             allowance.use_up(context)?;
         }
         CopyCase::Overruled(import) => overrule(context, copy, import)?,
@@ -359,7 +361,8 @@ fn refuse(
     let rival = disputes::rival_among(context, escrow, &disputes::copies_on_machine(context, escrow)?)?;
     let is_visiting = disputes::is_visiting_disk(context, offer, holder);
     // A refused row assigns no user.
-    let offer_without_user = Offer { escrow: &without_user(escrow), ..*offer };
+    let notes = RowNotes { object: None, ..offer.notes };
+    let offer_without_user = Offer { escrow: &without_user(escrow), notes, ..*offer };
     let stored_copy =
         if is_visiting { None } else { store_as_disputed(context, &offer_without_user, rival)? };
     // A device must not learn the names of other computers.
@@ -459,6 +462,9 @@ pub(super) fn note_sources(
         return Ok(());
     }
     imports::claim(context, offer, &key, !escrowed.already_escrowed)?;
+    if escrowed.already_escrowed && key.machine == offer.escrow.machine {
+        holds::note_listed(context, &key)?;
+    }
     // An import that overrules also withdraws the rivals that earlier imports have left as disputed.
     let settles = offer.notes.overrules && !key.state.is_disputed_or_withdrawn();
     for rival in KeySources::read(context.state, key.id)?.rivals.into_iter().filter(|_| settles) {

@@ -5,8 +5,7 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::secrets::SecretKind;
 
 use super::Offer;
-use crate::access::updates::agent::sign_ins::Call;
-use crate::apply::access::AccessEdit;
+use crate::apply::access::{AccessEdit, edit_id};
 use crate::apply::keys::{capacity, copies};
 use crate::apply::machines::{imports, life, machine};
 use crate::apply::{ApplyContext, control};
@@ -82,7 +81,7 @@ pub(super) fn already_escrowed(
     note_origin(context, stored.id, offer)?;
     let machine = context.state.required(&stored.machine.row_key())?;
     let mut edit = AccessEdit::of(context, &stored.machine, Some(&machine))?;
-    if !(offer.lacks_machine_for(stored) && edit.access.is_only_salvaged(stored.id)) {
+    if !(offer.lacks_machine_for(stored) && edit.access.is_withheld_without_sender(stored.id)) {
         edit.note_resent_key(context, &machine, (stored, &offer.escrow.volume))?;
     }
     note_machine(context, Some(machine), stored, (offer, false), edit)?;
@@ -128,6 +127,8 @@ pub(super) fn retire_derived_ids(
             context.state.put(&KeyHistory { disclosed_at: history.disclosed_at, ..KeyHistory::none(key.id) });
         }
         context.state.put(&KeyHistory { retired_at: Some(context.at), replaced_by: Some(key.id), ..history });
+        context.batch.changed_keys.insert(old.id);
+        edit_id(context, &key.machine, |access| access.assignments.rotate(old.id, key.id, true))?;
         context.state.put(&KeyRecord { state: KeyState::Retired, ..old });
     }
     Ok(())
@@ -151,7 +152,7 @@ fn note_machine(
     (offer, has_new_key): (&Offer<'_>, bool),
     mut edit: AccessEdit,
 ) -> Result<(), StateError> {
-    let (id, users, now) = (&key.machine, offer.escrow.user.as_slice(), context.at);
+    let (id, users) = (&key.machine, offer.escrow.user.as_slice());
 
     match (offer.import, &stored_machine) {
         (Some(_), _) => machine::note_machine(context, stored_machine, id)?,
@@ -161,26 +162,19 @@ fn note_machine(
         (None, None) => machine::note_contact(context, stored_machine, id, None)?,
     }
 
-    // A restore has lost a rename, purge or move that affects this key, so the row may be about another computer.
-    if offer.import.is_some() && edit.access.usage.renames.unreviewed.contains(&key.id) {
-        return edit.finish(context);
-    }
-    let is_change_applied = if offer.import.is_some() {
-        let made_at = offer.made_at.map(|made_at| made_at.min(now));
-        imports::apply_row_users(context, &mut edit, (users, offer.notes), (made_at, has_new_key))?
-    } else {
-        if offer.is_of_device(context) {
-            life::end_retirement(context, &mut edit, false);
-            edit.access.confirm(edit.device, key);
-        }
-        edit.note_users(context, users, now, if has_new_key { Call::NewKey } else { Call::StoredKey });
+    let is_change_applied = if offer.is_of_device(context) {
+        life::end_retirement(context, &mut edit, false);
+        edit.access.confirm(edit.device, key);
         if edit.access.is_authoritative(edit.device) {
             edit.access.reopen(key.id);
         }
-        edit.audit_or_revert_user_changes(context)?
+        edit.note_users_of_key(context, users, key)?;
+        true
+    } else {
+        imports::apply_row(context, &mut edit, (users, offer.notes), Some((key.id, has_new_key)))?
     };
-    if let Some(user) = users.first() {
-        control::users::note_user_of_key(context, (key, has_new_key), user, is_change_applied)?;
+    if let Some(user) = users.first().filter(|_| has_new_key && !is_change_applied) {
+        control::users::note_waiting_user(context, key, user)?;
     }
     edit.finish(context)
 }

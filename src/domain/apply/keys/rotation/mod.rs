@@ -88,6 +88,14 @@ fn confirm_key(
     let mut keys = keys_of(context.state, &machine)?;
     let replaced = replaced_keys(&confirmed, (&machine, &keys), volume, is_retirable);
     retire(context, &mut keys, &replaced, confirmed.key.id);
+    for old in &replaced {
+        // Whoever has been shown the old secret could have sent it from another computer.
+        let has_old =
+            edit.access.has_proved(edit.device, *old) && !edit.access.sent_after_reveal(edit.device, *old);
+        if has_old || edit.access.is_authoritative(edit.device) {
+            edit.access.assignments.rotate(*old, confirmed.key.id, has_old);
+        }
+    }
     let is_new = was_unconfirmed || !replaced.is_empty();
     let reply = finish_confirmation(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
     edit.finish(context)?;
@@ -240,7 +248,7 @@ fn bring_into_use(context: &mut ApplyContext<'_>, confirmed: &mut MachineKeyStat
 }
 
 /// The volumes in the last report of the device.
-fn reported_volumes(
+pub(crate) fn reported_volumes(
     context: &ApplyContext<'_>,
     machine: &MachineRecord,
 ) -> Result<Vec<VolumeReport>, StateError> {

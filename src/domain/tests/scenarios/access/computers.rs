@@ -50,21 +50,21 @@ fn a_computer_certificate_gives_no_key_that_its_device_has_not_proved() {
     let mut fleet = Fleet::new();
     fleet.import(PC, &[(1, Some(ADA), None)]);
     let stranger = fleet.enrol_computer(PC, 1, 1).unwrap();
-    fleet.escrow(&stranger, 2, Some(THIEF));
-    fleet.report(&stranger, &[THIEF], &[1, 2]);
-    assert_eq!((fleet.gets(THIEF), fleet.gets(ADA)), (vec![2], vec![1]));
+    fleet.escrow_for(&stranger, 2, THIEF);
+    fleet.sign_ins(&stranger, &[THIEF], &[1, 2]);
+    assert_eq!((fleet.gets(THIEF), fleet.keys_for(ADA, [2])), (vec![2], vec![]));
 }
 
 #[test]
 fn a_reinstalled_computer_replaces_its_former_device_and_gets_none_of_its_keys() {
     let mut fleet = Fleet::new();
     let first = fleet.enrol_computer(PC, 1, 1).unwrap();
-    fleet.escrow(&first, 1, Some(ADA));
+    fleet.escrow_for(&first, 1, ADA);
     fleet.enrol_computer(PC, 1, 1).expect("a retry");
     let second = fleet.enrol_computer(PC, 3, 2).unwrap();
-    fleet.escrow(&second, 2, Some(BEN));
+    fleet.escrow_for(&second, 2, BEN);
     fleet.report(&second, &[BEN], &[2]);
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.unproved(PC)), (vec![1], vec![2], vec![]));
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.unproved(PC)), (vec![], vec![2], vec![]));
     assert_eq!((fleet.state_of(1), fleet.is_enrolled(PC, 1)), (KeyState::Retired, true));
     for used_or_older in [1, 2, 3] {
         fleet.enrol_computer(PC, used_or_older, 10 + used_or_older).unwrap();
@@ -80,12 +80,12 @@ fn a_certificate_vouches_beside_a_device_without_a_domain_only_if_its_machine_ha
             fleet.import(PC, &[(1, Some(ADA), None)]);
         }
         let first = fleet.enrol(EnrolmentScope::KnownMachines, "PC-1", 1).unwrap();
-        fleet.escrow(&first, 1, Some(ADA));
+        fleet.escrow(&first, 1, None);
         fleet.enrol_computer(PC, 1, 2).unwrap();
         assert_eq!((fleet.is_vouched_for(2), fleet.is_enrolled("PC-1", 1)), (has_domain, true));
         let other = fleet.enrol_computer("pc-1.lab.example", 1, 3).unwrap();
-        fleet.escrow(&other, 2, Some(THIEF));
-        assert_eq!((fleet.gets(THIEF), fleet.gets(ADA)), (vec![2], vec![1]));
+        fleet.escrow_for(&other, 2, THIEF);
+        assert_eq!(fleet.gets(THIEF), [2]);
     }
 }
 

@@ -48,13 +48,14 @@ fn every_credential_is_forwarded_typed_and_none_is_read_from_the_address() {
 fn a_stranger_whose_device_is_missing_in_the_command_is_not_trusted() {
     let thief = self_named("PC-1", 9);
     let mut fleet = Fleet::new();
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     let escrow = fleet.command(&thief, Action::Escrow(fleet.key("PC-1", "", 2, Some(THIEF))));
     let unstated = Command { source: escrow.source.clone().with(Credential::Unstated), ..escrow.clone() };
     let before = fleet.replica.state.clone();
     assert_eq!(fleet.sent(&unstated).denial, Some(Denial::NoCredential));
     assert_eq!(fleet.replica.state, before);
     assert!(matches!(fleet.sent(&escrow).reply, Reply::Escrowed(_)));
+    fleet.escrow_for(&thief, 2, THIEF);
     assert_eq!((fleet.gets(ADA), fleet.gets(THIEF)), (vec![1], vec![2]));
 }
 
@@ -62,7 +63,7 @@ fn a_stranger_whose_device_is_missing_in_the_command_is_not_trusted() {
 fn a_denial_has_its_rule_in_the_answer_in_a_retry_and_beside_its_record() {
     let denial = Some(Denial::NoUserNamed(Role::Helpdesk));
     let mut fleet = Fleet::new();
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     let asked = fleet.command(&caller(Role::Helpdesk, "desk"), reveal());
     let answer = fleet.sent(&asked);
     assert_eq!((answer.denial, &answer), (denial, &fleet.sent(&asked)));

@@ -24,7 +24,7 @@ pub(super) fn olga() -> Caller {
 pub(super) fn with_laptop() -> (Fleet, Caller) {
     let mut fleet = Fleet::new();
     let laptop = fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", 1).unwrap();
-    fleet.escrow(&laptop, 1, Some(ADA));
+    fleet.escrow_for(&laptop, 1, ADA);
     fleet.report(&laptop, &[ADA], &[1]);
     assert_eq!(fleet.gets(ADA), [1]);
     (fleet, laptop)

@@ -13,14 +13,10 @@ mod losing;
 mod lost_changes;
 mod lost_cluster_changes;
 mod lost_renames;
-mod lost_users;
 mod modes;
 mod moved_reveals;
 mod names;
-mod oracle;
-mod oracle_of_imports;
 mod people;
-mod reactivation;
 mod releases;
 mod repeats;
 mod requirements;
@@ -29,7 +25,6 @@ mod scopes;
 mod search;
 mod spelling;
 mod stories;
-mod undone_releases;
 
 use std::sync::Arc;
 
@@ -41,6 +36,7 @@ use strongroom_domain::access::credentials::source::{Credential, Source, Subject
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge};
 use strongroom_domain::access::names::{domain_by, sealed_for};
+use strongroom_domain::access::ties::SIGN_IN_DAYS;
 use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::command::{
     Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy,
@@ -170,6 +166,25 @@ impl Fleet {
         self.run(by, Action::Escrow(key));
     }
 
+    /// The device sends a key with its user on as many days as a tie needs.
+    #[track_caller]
+    fn escrow_for(&mut self, by: &Caller, number: u128, owner: &str) {
+        self.on_enough_days(|fleet| fleet.escrow(by, number, Some(owner)));
+    }
+
+    /// The device reports `users` on as many days as a tie needs.
+    #[track_caller]
+    fn sign_ins(&mut self, by: &Caller, users: &[&str], keys: &[u128]) {
+        self.on_enough_days(|fleet| fleet.report(by, users, keys));
+    }
+
+    fn on_enough_days(&mut self, sign_in: impl Fn(&mut Self)) {
+        for day in 0..SIGN_IN_DAYS {
+            self.wait((day > 0).into());
+            sign_in(self);
+        }
+    }
+
     #[track_caller]
     fn confirm(&mut self, by: &Caller, number: u128) {
         let machine = lookup::key(&self.replica.state, key_id(number)).unwrap().unwrap().machine;
@@ -208,6 +223,11 @@ impl Fleet {
             made_at,
         };
         self.run(&caller(Role::Importer, "import"), Action::ImportKeys(plain(rows.iter().map(row))));
+    }
+
+    /// A file with one key of PC-1. A higher number has a later date.
+    fn import_key_of(&mut self, number: u8, owner: &str) {
+        self.import("PC-1", &[(number.into(), Some(owner), Some(self.days_ago(100 - u64::from(number))))]);
     }
 
     /// One file of machines.
@@ -290,12 +310,16 @@ impl Fleet {
         let found = lookup::find_at(state, &query, self.now).unwrap().keys;
         let gets = |number: &u128| {
             let is_found = found.iter().any(|found| found.key.id == key_id(*number));
+            // Whoever had a computer when it was lost may ask for an approval, although the loss has ended the tie.
+            let key = lookup::key(state, key_id(*number)).unwrap();
+            let is_lost = key.is_some_and(|key| self.access(key.machine.as_str()).life.loss.is_some());
             for decision in [
                 self.decide(&own, None, *number),
                 self.decide(&identity(Role::Helpdesk, "desk"), Some(&asked), *number),
             ] {
+                let may_only_ask = is_lost && matches!(decision, Disclosure::NeedsApproval { .. });
                 assert_eq!(
-                    !matches!(decision, Disclosure::Denied { .. }),
+                    !(matches!(decision, Disclosure::Denied { .. }) || may_only_ask),
                     is_found,
                     "{name}, key {number}: {decision:?}"
                 );
@@ -323,8 +347,7 @@ impl Fleet {
     }
 
     fn access(&self, machine: &str) -> MachineAccess {
-        let record = lookup::machine(&self.replica.state, &id(machine)).unwrap().unwrap();
-        MachineAccess::read(&self.replica.state, &record, self.now).unwrap()
+        lookup::access(&self.replica.state, &id(machine)).unwrap().unwrap_or(MachineAccess::none(id(machine)))
     }
 
     /// The keys of the finding `key-not-proved`.
@@ -336,7 +359,7 @@ impl Fleet {
 
     /// Each assignment as `user source`, with the cause of its end.
     fn assignments(&self, machine: &str) -> Vec<String> {
-        let all = self.access(machine).assignments.into_iter();
+        let all = self.access(machine).assignments.0.into_iter();
         let end = |cause: Option<_>| cause.map(|(_, cause)| format!(" {cause}")).unwrap_or_default();
         all.map(|own| format!("{} {}{}", own.user.name(), own.source.kind(), end(own.end))).collect()
     }

@@ -34,12 +34,15 @@ fn a_device_of_another_domain_does_not_take_over_the_short_name_of_a_machine() {
     for (pair, name) in [(1, "PC-7.lab.example"), (2, "PC-7.corp.aaa")] {
         let thief = fleet.enrol(EnrolmentScope::NewMachines, name, pair).unwrap();
         let key = fleet.key("PC-7", domain_by(&thief.0, ""), 4 + u128::from(pair), Some(THIEF));
-        fleet.run(&thief, Action::Escrow(key));
+        fleet.on_enough_days(|fleet| _ = fleet.run(&thief, Action::Escrow(key.clone())));
     }
     fleet.escrow(&named("PC-7"), 2, None);
     fleet.import("PC-7", &[(3, None, None)]);
     fleet.import("PC-7.CORP", &[(4, None, None)]);
-    assert_eq!((fleet.gets(ADA), fleet.gets(THIEF)), (vec![1, 2, 3, 4], vec![5, 6]));
+    let places =
+        [2, 3, 4].map(|key| lookup::key(&fleet.replica.state, key_id(key)).unwrap().unwrap().machine);
+    assert!(places.iter().all(|place| *place == id("pc-7.corp.example")), "{places:?}");
+    assert_eq!(fleet.gets(THIEF), [5, 6]);
 }
 
 #[test]
@@ -89,7 +92,7 @@ fn two_pcs_of_one_name_are_two_machines_and_their_serial_numbers_find_them() {
 #[test]
 fn the_serial_number_of_a_device_finds_its_machine_and_takes_no_keys_of_another() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
-    fleet.escrow(&laptop, 1, Some(ADA));
+    fleet.escrow_for(&laptop, 1, ADA);
     fleet.report(&laptop, &[ADA], &[1]);
     fleet.label(&laptop, "PC-1", "", "C02X");
     assert_eq!((fleet.finds("C02X"), fleet.meaning("C02X")), (vec!["PC-1".to_owned()], "C02X".to_owned()));
@@ -98,7 +101,7 @@ fn the_serial_number_of_a_device_finds_its_machine_and_takes_no_keys_of_another(
     // The report of another computer with this certificate shows its disk. Its serial number alone may be a new mainboard.
     fleet.label(&laptop, "PC-1", "", "C02Z");
     assert_eq!(fleet.gets(ADA), [1]);
-    fleet.escrow(&laptop, 2, Some(BEN));
+    fleet.escrow_for(&laptop, 2, BEN);
     fleet.report(&laptop, &[BEN], &[2]);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.finds("C02X")), (vec![], vec![2], vec![]));
 }
@@ -139,7 +142,7 @@ fn a_group_can_name_people_under_any_of_their_names() {
     fleet.set_policy(
         r#"{"groups": {"board": ["first.last@corp.example"]}, "approval": {"groups": ["board"]}}"#,
     );
-    fleet.escrow(&laptop, 1, Some(ADA));
+    fleet.escrow_for(&laptop, 1, ADA);
     assert!(!fleet.needs_approval(1));
     assert!(fleet.signs_in("1", &["first.last@corp.example", ADA]) && fleet.needs_approval(1));
     fleet.wait(40);

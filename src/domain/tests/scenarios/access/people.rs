@@ -31,14 +31,14 @@ impl Fleet {
 #[test]
 fn a_successor_is_refused_until_the_name_is_released_and_then_gets_nothing_of_the_leaver() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
-    fleet.escrow(&laptop, 1, Some(ADA));
+    fleet.escrow_for(&laptop, 1, ADA);
     assert!(fleet.signs_in("leaver", &[UPN, ADA]) && !fleet.signs_in("successor", &[UPN, ADA]));
     assert_eq!((fleet.gets(UPN), fleet.release(UPN, false)), (vec![1], Reply::AccessChanged));
     assert!(fleet.signs_in("successor", &[UPN, ADA]));
     // The laptop in the drawer, and a stale directory, still name the leaver.
-    fleet.report(&laptop, &[ADA], &[1]);
+    fleet.sign_ins(&laptop, &[ADA], &[1]);
     fleet.import_users("PC-1", &[ADA]);
-    fleet.escrow(&named("PC-2"), 2, Some(ADA));
+    fleet.escrow_for(&named("PC-2"), 2, ADA);
     assert_eq!(fleet.gets(UPN), [2]);
     assert!(lookup::session_generation(&fleet.replica.state, "ada").unwrap() > 0);
 }
@@ -46,7 +46,7 @@ fn a_successor_is_refused_until_the_name_is_released_and_then_gets_nothing_of_th
 #[test]
 fn the_same_person_with_a_new_account_keeps_the_machines() {
     let mut fleet = Fleet::new();
-    fleet.escrow(&named("PC-1"), 1, Some(UPN));
+    fleet.escrow_for(&named("PC-1"), 1, UPN);
     assert!(fleet.signs_in("old", &[UPN]));
     fleet.release(UPN, true);
     assert!(fleet.signs_in("new", &[UPN]) && !fleet.signs_in("old", &[UPN]));
@@ -70,17 +70,17 @@ fn a_renamed_account_has_its_new_name_in_the_other_domain_too() {
     let (mut fleet, renamed) = (Fleet::new(), "ada.new@corp.example");
     fleet.set_policy(r#"{"domains": {"corp.example": "CORP"}}"#);
     assert!(fleet.signs_in("1", &[UPN]) && fleet.signs_in("1", &[renamed]));
-    fleet.escrow(&named("PC-1"), 1, Some(r"CORP\ada.new"));
+    fleet.escrow_for(&named("PC-1"), 1, r"CORP\ada.new");
     assert_eq!(fleet.gets(renamed), [1]);
 }
 
 #[test]
 fn a_renamed_account_stays_one_person_and_gets_nothing_of_the_next_holder_of_its_old_name() {
     let (mut fleet, renamed) = (Fleet::new(), "ada.new@corp.example");
-    fleet.escrow(&named("PC-1"), 1, Some(UPN));
+    fleet.escrow_for(&named("PC-1"), 1, UPN);
     assert!(fleet.signs_in("1", &[UPN]) && fleet.signs_in("1", &[renamed]) && !fleet.signs_in("2", &[UPN]));
-    fleet.escrow(&named("PC-2"), 2, Some(renamed));
-    fleet.escrow(&named("PC-3"), 3, Some(UPN));
+    fleet.escrow_for(&named("PC-2"), 2, renamed);
+    fleet.escrow_for(&named("PC-3"), 3, UPN);
     assert_eq!(
         (fleet.acts_as(renamed), fleet.gets(UPN), fleet.gets(renamed)),
         (user(UPN), vec![1, 2], vec![1, 2])
@@ -98,8 +98,8 @@ fn an_address_that_looks_like_the_windows_name_of_another_gets_nothing() {
     for is_by_claim in [true, false] {
         let (mut fleet, owner) = (Fleet::new(), ["first.last@corp.example", ADA]);
         fleet.set_policy(r#"{"domains": {"corp.example": "CORP"}}"#);
-        fleet.escrow(&named("PC-1"), 1, Some(ADA));
-        fleet.escrow(&named("PC-2"), 2, Some(r"CORP\first.last"));
+        fleet.escrow_for(&named("PC-1"), 1, ADA);
+        fleet.escrow_for(&named("PC-2"), 2, r"CORP\first.last");
         assert!(if is_by_claim { fleet.signs_in("1", &owner) } else { fleet.import_people(&[&owner])[0] });
         assert!(fleet.signs_in("2", &[UPN]));
         assert_eq!((fleet.gets(owner[0]), fleet.gets(UPN)), (vec![1], vec![]));
@@ -109,8 +109,8 @@ fn an_address_that_looks_like_the_windows_name_of_another_gets_nothing() {
 #[test]
 fn the_owner_of_an_entra_joined_pc_gets_the_key_and_a_removal_takes_all_names() {
     let (mut fleet, display) = (Fleet::new(), r"AzureAD\Zoë O'Neill");
-    fleet.escrow(&named("PC-1"), 1, Some(display));
-    fleet.escrow(&named("PC-1"), 1, Some(SID));
+    fleet.escrow_for(&named("PC-1"), 1, display);
+    fleet.escrow_for(&named("PC-1"), 1, SID);
     assert_eq!(fleet.import_people(&[&["zoë.o'neill@corp.example", display, SID]]), [true]);
     assert_eq!(fleet.gets("Zoë.O'Neill@corp.example"), [1]);
     fleet.change("PC-1", MachineChange::RemoveUser(user("zoë.o'neill@corp.example")));
@@ -120,7 +120,7 @@ fn the_owner_of_an_entra_joined_pc_gets_the_key_and_a_removal_takes_all_names() 
 #[test]
 fn a_table_corrects_its_own_rows_and_gives_nobody_the_name_of_another() {
     let (mut fleet, bens) = (Fleet::new(), "ben@corp.example");
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     assert_eq!(fleet.import_people(&[&[UPN, BEN], &[bens, ADA]]), [true, true]);
     let corrected: [&[&str]; 2] = [&[UPN, ADA, SID], &[bens, BEN]];
     assert_eq!(
@@ -164,13 +164,13 @@ const BEN_ON_WINDOWS: [&str; 3] =
     [r"SID\S-1-12-1-1943430372-1249052806-2496021943-3034400218", r"corp.example\ben", r"AzureAD\BenB"];
 
 impl Fleet {
-    /// A PC with key 1, at which these users have signed in, a day apart.
+    /// A PC with key 1, at which these users have signed in on several days.
     fn windows_pc(users: &[[&str; 3]]) -> Self {
         let mut fleet = Self::new();
         fleet.escrow(&named("PC-1"), 1, None);
-        for names in users {
+        for _ in 0..=SIGN_IN_DAYS {
             fleet.wait(1);
-            fleet.report(&named("PC-1"), names, &[1]);
+            users.iter().for_each(|names| fleet.report(&named("PC-1"), names, &[1]));
         }
         fleet
     }
@@ -188,7 +188,8 @@ fn the_three_names_of_a_windows_user_stay_and_lapse_together() {
     assert_eq!(fleet.names_with_key(ADA_ON_WINDOWS), 3, "no name is the next user of another");
     let mut fleet = Fleet::windows_pc(&[ADA_ON_WINDOWS, BEN_ON_WINDOWS]);
     assert_eq!([ADA_ON_WINDOWS, BEN_ON_WINDOWS].map(|names| fleet.names_with_key(names)), [3, 3]);
-    fleet.wait(31);
+    fleet.wait(1);
+    fleet.sign_ins(&named("PC-1"), &BEN_ON_WINDOWS, &[1]);
     assert_eq!([ADA_ON_WINDOWS, BEN_ON_WINDOWS].map(|names| fleet.names_with_key(names)), [0, 3]);
 }
 
@@ -201,7 +202,7 @@ fn a_removal_or_a_release_ends_all_names_of_a_windows_user() {
         } else {
             fleet.change("PC-1", MachineChange::RemoveUser(user(name)));
         }
-        fleet.report(&named("PC-1"), &ADA_ON_WINDOWS, &[1]);
+        fleet.sign_ins(&named("PC-1"), &ADA_ON_WINDOWS, &[1]);
         assert_eq!(
             [ADA_ON_WINDOWS, BEN_ON_WINDOWS].map(|names| fleet.names_with_key(names)),
             [0, 3],
@@ -221,7 +222,7 @@ fn a_removal_leaves_the_other_people_of_a_report() {
 fn a_windows_name_with_a_space_counts_for_the_help_desk_and_once_it_is_linked() {
     const SPACED: &str = r"CORP\Ada Lovelace";
     let mut fleet = Fleet::windows_pc(&[]);
-    fleet.report(&named("PC-1"), &[SPACED], &[1]);
+    fleet.sign_ins(&named("PC-1"), &[SPACED], &[1]);
     let decision = fleet.decide(&identity(Role::Helpdesk, "desk"), Some(&user(SPACED)), 1);
     assert!(!matches!(decision, Disclosure::Denied { .. }), "{decision:?}");
     assert_eq!(fleet.gets(UPN), NOTHING);

@@ -29,7 +29,7 @@ const INTERLUDES: [Interlude; 5] = [
 
 fn adas_request() -> (Fleet, Command) {
     let mut fleet = Fleet::new();
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     let command = fleet.command(&caller(Role::SelfService, "CORP/ada"), reveal(1));
     (fleet, command)
 }

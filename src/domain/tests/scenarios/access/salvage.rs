@@ -52,7 +52,7 @@ fn restored(laptop: &Caller, with_users: bool) -> Fleet {
 fn a_returned_key_goes_to_the_advanced_help_desk_and_not_to_the_user_in_the_backup() {
     for with_users in [true, false] {
         let fleet = restored(&named("PC-1"), with_users);
-        assert_eq!((fleet.gets(ADA), fleet.advanced_desk_gets(2)), (vec![1], true));
+        assert_eq!((fleet.keys_for(ADA, [2]), fleet.advanced_desk_gets(2)), (vec![], true));
     }
 }
 
@@ -60,7 +60,7 @@ fn a_returned_key_goes_to_the_advanced_help_desk_and_not_to_the_user_in_the_back
 fn the_next_report_of_a_trusted_device_gives_a_returned_key_to_the_new_user_only() {
     for with_users in [true, false] {
         let mut fleet = restored(&named("PC-1"), with_users);
-        fleet.report(&named("PC-1"), &[BEN], &[2]);
+        fleet.sign_ins(&named("PC-1"), &[BEN], &[2]);
         assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
     }
 }
@@ -69,19 +69,10 @@ fn the_next_report_of_a_trusted_device_gives_a_returned_key_to_the_new_user_only
 fn a_self_named_device_must_send_a_returned_key_again() {
     let laptop = self_named("PC-1", 1);
     let mut fleet = restored(&laptop, false);
-    fleet.report(&laptop, &[BEN], &[2]);
+    fleet.sign_ins(&laptop, &[BEN], &[2]);
     assert_eq!(fleet.gets(BEN), NOTHING);
-    fleet.escrow(&laptop, 2, None);
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2]));
-}
-
-#[test]
-fn accepting_a_self_named_device_gives_the_returned_key_that_it_lists() {
-    let laptop = self_named("PC-1", 1);
-    let mut fleet = restored(&laptop, false);
-    fleet.report(&laptop, &[BEN], &[2]);
-    fleet.change("PC-1", MachineChange::AcceptDevice(laptop.1.device().unwrap()));
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2]));
+    fleet.escrow_for(&laptop, 2, BEN);
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
 }
 
 #[test]
@@ -96,6 +87,8 @@ fn an_officer_releases_a_returned_key_with_one_audit_record() {
         assert_eq!(fleet.gets(ADA), NOTHING);
         fleet.restore_key(1);
         fleet.restore_key(1);
+        assert_eq!(fleet.gets(ADA), NOTHING, "her assignment is only a proposal");
+        fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
         assert_eq!(fleet.gets(ADA), [1]);
         let trail: Vec<AuditRecord> = fleet.replica.state.all().unwrap();
         let is_change = |record: &&AuditRecord| matches!(record.event, AuditEvent::KeyStateChanged { .. });
@@ -124,8 +117,8 @@ fn an_importer_releases_a_returned_key_by_sending_it_again() {
 fn an_import_does_not_release_a_returned_key_to_a_user_whom_a_device_named() {
     let mut fleet = restored(&named("PC-1"), false);
     fleet.import("PC-1", &[(2, None, None)]);
-    assert_eq!(fleet.gets(ADA), [1]);
-    fleet.report(&named("PC-1"), &[BEN], &[2]);
+    assert_eq!(fleet.keys_for(ADA, [2]), NOTHING);
+    fleet.sign_ins(&named("PC-1"), &[BEN], &[2]);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
 }
 
@@ -137,14 +130,14 @@ fn a_returned_key_is_withheld_although_it_comes_without_users() {
         fleet.escrow(&laptop, 1, first_user);
         let backup = fleet.replica.state.clone();
         fleet.wait(1);
-        fleet.escrow(&laptop, 2, Some(BEN));
+        fleet.escrow_for(&laptop, 2, BEN);
         let mut keys = fleet.lose_since(backup, &[2]);
         keys[0].seen.clear();
         fleet.wait(1);
         fleet.salvage(keys);
-        fleet.escrow(&laptop, 1, Some(ADA));
+        fleet.escrow_for(&laptop, 1, ADA);
         assert_eq!(fleet.gets(ADA), [1]);
-        fleet.report(&laptop, &[BEN], &[2]);
+        fleet.sign_ins(&laptop, &[BEN], &[2]);
         assert_eq!(fleet.gets(BEN), [2]);
     }
 }
@@ -153,7 +146,7 @@ fn a_returned_key_is_withheld_although_it_comes_without_users() {
 fn restoring_does_not_release_the_key_of_a_device_that_is_not_authoritative() {
     let mut fleet = Fleet::new();
     fleet.import("PC-1", &[(1, Some(ADA), None)]);
-    fleet.escrow(&self_named("PC-1", 1), 2, Some(BEN));
+    fleet.escrow_for(&self_named("PC-1", 1), 2, BEN);
     let restore = Action::Correct(Correction::RestoreKey { key_id: key_id(2) });
     let reply = fleet.try_to(&caller(Role::Officer, "olga"), restore);
     assert!(matches!(&reply, Reply::Refused(why) if why.to_string().contains("device accept")), "{reply:?}");
@@ -167,12 +160,12 @@ fn keys_that_were_closed_or_withheld_go_to_no_user_after_their_return() {
     for (key, owner) in [(1, ADA), (2, BEN)] {
         fleet.wait(1);
         fleet.escrow(&laptop, key, None);
-        fleet.report(&laptop, &[owner], &[key]);
+        fleet.sign_ins(&laptop, &[owner], &[key]);
     }
-    fleet.escrow(&self_named("PC-1", 1), 3, Some(THIEF));
+    fleet.escrow_for(&self_named("PC-1", 1), 3, THIEF);
     let keys = fleet.lose_since(backup, &[1, 2, 3]);
     fleet.salvage(keys);
-    fleet.report(&laptop, &[BEN], &[2]);
+    fleet.sign_ins(&laptop, &[BEN], &[2]);
     assert_eq!([ADA, BEN, THIEF].map(|name| fleet.gets(name)), [vec![], vec![2], vec![]]);
 }
 
@@ -184,7 +177,7 @@ fn a_returned_machine_keeps_the_domain_of_its_agent() {
     let keys = fleet.lose_since(backup, &[1]);
     fleet.salvage(keys);
     assert_eq!(domain_of(&fleet.replica.state, &id("PC-1")).unwrap(), "corp.example");
-    fleet.report(&named("PC-1.lab.example"), &[THIEF], &[1]);
+    fleet.sign_ins(&named("PC-1.lab.example"), &[THIEF], &[1]);
     assert_eq!(fleet.gets(THIEF), NOTHING);
 }
 
@@ -194,9 +187,9 @@ fn a_key_that_was_cut_off_the_log_does_not_go_to_a_later_user() {
     let escrow = Action::Escrow(fleet.key("PC-1", "", 1, Some(ADA)));
     let cut_off = fleet.cut_off(&laptop, escrow);
     fleet.wait(2);
-    fleet.escrow(&laptop, 2, Some(BEN));
+    fleet.escrow_for(&laptop, 2, BEN);
     fleet.salvage(Vec::from_iter(cut_off.keys[0].judged(&fleet.replica.state).unwrap()));
     assert_eq!(fleet.gets(BEN), [2]);
-    fleet.report(&laptop, &[BEN], &[2]);
+    fleet.sign_ins(&laptop, &[BEN], &[2]);
     assert_eq!((fleet.gets(BEN), fleet.advanced_desk_gets(1)), (vec![2], true));
 }

@@ -43,7 +43,7 @@ fn sites(more: &str) -> Fleet {
     let mut fleet = Fleet::new();
     fleet.set_policy(&format!("{{{GROUPS}{more}}}"));
     for (number, machine) in (1..).zip(["BER-1", "PC-2", "PC-3.paris.example", "PC-4"]) {
-        fleet.escrow(&named(machine), number, Some(ADA));
+        fleet.escrow_for(&named(machine), number, ADA);
     }
     fleet.place(&caller(Role::Importer, "import"), "PC-2", "CORP.example/Sites/Berlin/Sales");
     fleet.place(&caller(Role::Importer, "import"), "PC-4", "corp.example/Sites/Berlingen");

@@ -19,10 +19,10 @@ const BENS_KEY: u128 = (0x7a10_be22 << 96) + 2;
 fn office() -> Fleet {
     let mut fleet = Fleet::new();
     fleet.escrow_as(LONDON, 1, ANNAS_KEY, ANNA);
-    fleet.report(&named(LONDON), &[ANNA], &[ANNAS_KEY]);
+    fleet.sign_ins(&named(LONDON), &[ANNA], &[ANNAS_KEY]);
     fleet.label(&named(LONDON), LONDON, "", "5CG1234XYZ");
     fleet.escrow_as(MAC, 2, BENS_KEY, BEN);
-    fleet.rename(&named(MAC), "CEO-MacBook", &[BEN], &[BENS_KEY]);
+    fleet.on_enough_days(|fleet| fleet.rename(&named(MAC), "CEO-MacBook", &[BEN], &[BENS_KEY]));
     fleet
 }
 
@@ -174,7 +174,7 @@ fn a_user_who_has_lapsed_is_not_found() {
     fleet.wait(1);
     fleet.report(&named(LONDON), &[ADA], &[ANNAS_KEY]);
     assert_eq!(fleet.only_match("schmidt").id.as_str(), LONDON);
-    fleet.wait(31);
+    fleet.sign_ins(&named(LONDON), &[ADA], &[ANNAS_KEY]);
     for text in [ANNA, "schmidt"] {
         assert_eq!(fleet.search_as(&advanced(), text), SearchResult::default(), "{text}");
     }

@@ -1,12 +1,13 @@
 //! The page of one computer.
 
+use crate::key_cause::Step;
 use askama::Template;
-use strongroom_domain::access::{Cause, Problem};
+use strongroom_domain::access::records::reason::{Problem, Reason};
 use strongroom_domain::compliance::mode::ModeDecision;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
 use strongroom_util::shell;
-use strongroom_values::ids::{MachineId, UserName};
+use strongroom_values::ids::UserName;
 use strongroom_values::words::{ReasonKind, Status};
 
 use super::assignments::AssignmentRow;
@@ -53,21 +54,8 @@ pub(in crate::web::pages) async fn change_access(v: &PageRequest) -> PageResult 
     if let Some(question) = confirm::ask(v, v.field("change")) {
         return question;
     }
-    let mut fields = ["name", "change", "target", "reason"].map(|name| v.field(name));
-    let (by, meant) = (v.overseer()?, v.field("meant"));
-    let changed = async {
-        if !meant.is_empty() {
-            // A former name may be that of another machine by now.
-            if access::machine(by, meant).await?.machine != fields[0] {
-                return Err(ServiceError::invalid_argument(format!(
-                    "the name {meant} now belongs to another computer. Search for it again"
-                )));
-            }
-            fields[0] = meant;
-        }
-        access::change_machine(by, v.request_id(&fields), fields).await
-    };
-    match or_problem(changed.await)? {
+    let fields = ["name", "change", "target", "reason"].map(|name| v.field(name));
+    match or_problem(access::change_machine(v.overseer()?, v.request_id(&fields), fields).await)? {
         Ok(()) => {
             let change = fields[1];
             let anchor = if change.ends_with("-user") || change.ends_with("-device") { "#users" } else { "" };
@@ -264,19 +252,21 @@ impl MachinePage<'_> {
         access
             .problems
             .iter()
-            .filter_map(|problem| self.v.next_step(Cause::from_code(&problem.cause)?))
+            .filter_map(|problem| match problem.kind == Problem::UnverifiedDevice.code() {
+                true => Some(self.v.step(Step::ACCEPT_DEVICE, Some(Problem::UnverifiedDevice))),
+                false => self.v.next_step(Reason::from_code(&problem.cause)?),
+            })
             .collect()
     }
 
     fn lacks_user(&self, access: &MachineFacts) -> bool {
-        let mut causes = access.problems.iter().filter_map(|problem| Cause::from_code(&problem.cause));
-        causes.any(|cause| cause.problem() == Some(Problem::NoConfirmedUser))
+        access.problems.iter().any(|problem| problem.kind == Problem::NoConfirmedUser.code())
     }
 
     /// The sentence about a person.
     fn sentence(&self, person: &UserFacts) -> Text {
         match &person.answer {
-            Some(answer) => self.v.why(&person.user, answer.gets_key, &answer.cause, &answer.reason),
+            Some(answer) => self.v.why(&person.user, answer.gets_key, &answer.reason),
             None => self.v.t("machine.no_key_for").code("user", &person.user),
         }
     }
@@ -285,14 +275,7 @@ impl MachinePage<'_> {
     fn exception(&self, answer: &KeyAnswer) -> Text {
         let text = if answer.gets_key { "machine.but_gets" } else { "machine.but_gets_not" };
         let text = self.v.t(text).with("disk", &answer.volume).code("key_id", self.v.short(&answer.key_id));
-        text.nested("why", &self.v.language.because(&answer.cause, &answer.reason))
-    }
-
-    /// One name for each host name that the machine has or had.
-    fn host_names<'m>(&self, access: &'m MachineFacts) -> Vec<&'m String> {
-        let mut hosts = std::collections::BTreeSet::new();
-        let host = |name: &str| MachineId::called(name).map(|id| id.parts().0.to_lowercase()).ok();
-        access.names.iter().filter(|name| **name != access.serial && hosts.insert(host(name))).collect()
+        text.nested("why", &self.v.word("key_reason", &answer.reason))
     }
 
     fn is_retired(&self, access: &MachineFacts) -> bool {

@@ -1,7 +1,7 @@
 //! The page of the computers whose current key goes to nobody.
 
 use askama::Template;
-use strongroom_domain::access::Cause;
+use strongroom_domain::access::records::reason::Reason;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::UnassignedMachine;
 
@@ -43,10 +43,10 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
 impl UnassignedPage<'_> {
     /// The next step for a computer whose problem an assignment does not resolve.
     fn other_step(&self, machine: &UnassignedMachine) -> Option<Text> {
-        let cause = Cause::from_code(&machine.cause)?;
+        let cause = Reason::from_code(&machine.cause)?;
         self.v
             .next_step(cause)
-            .filter(|_| cause.problem().is_some() && Step::after(cause) != Step::after(Cause::NoAssignment))
+            .filter(|_| cause.problem().is_some() && Step::after(cause) != Step::after(Reason::NoUser))
     }
 
     fn next_link(&self) -> String {

@@ -24,7 +24,7 @@ impl Fleet {
 #[test]
 fn a_limit_asks_with_the_control_on_and_is_fifty_without_a_policy() {
     let mut fleet = Fleet::controlled();
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     (0..REVEALS_PER_DAY).for_each(|_| drop(fleet.does(&desk(), Action::Reveal(for_user(ADA)))));
     let asked = fleet.waits(&desk(), Action::Reveal(for_user(ADA)));
     assert!(matches!(fleet.overruled()[..], [Some(Denial::Limit { limit: REVEALS_PER_DAY, .. })]));
@@ -38,7 +38,7 @@ fn a_limit_asks_with_the_control_on_and_is_fifty_without_a_policy() {
 #[test]
 fn a_refusal_becomes_a_request_with_its_caller_and_cause() {
     let mut fleet = Fleet::staffed();
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
     fleet.is_refused(&desk(), Action::Reveal(for_user(ADA)), "removed");
     let asked = fleet.waits(&desk(), Action::Escalate(for_user(ADA)));
@@ -58,7 +58,7 @@ fn a_refusal_becomes_a_request_with_its_caller_and_cause() {
 fn an_approval_for_a_user_does_not_outlast_her_removal() {
     let mut fleet = Fleet::staffed();
     fleet.set_policy(r#"{"approval": {"machines": ["PC-*"]}}"#);
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     let asked = fleet.waits(&desk(), Action::Reveal(for_user(ADA)));
     fleet.does(&bob(), grant(asked));
     fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
@@ -70,7 +70,7 @@ fn an_approval_for_a_user_does_not_outlast_her_removal() {
 fn nobody_escalates_beyond_their_role_or_the_kinds_of_the_policy() {
     let mut fleet = Fleet::staffed();
     fleet.set_policy(r#"{"kinds": {"helpdesk": []}}"#);
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     let escalate = || Action::Escalate(for_user(BEN));
     fleet.is_refused(&desk(), escalate(), "of kind");
     fleet.is_refused(&ann(), escalate(), "may not reveal");
@@ -80,7 +80,7 @@ fn nobody_escalates_beyond_their_role_or_the_kinds_of_the_policy() {
 #[test]
 fn an_officer_lifts_the_block_of_somebody_else() {
     let mut fleet = Fleet::staffed();
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     let (desk, lift) = (staff(Role::Helpdesk, "ann"), || Action::LiftBlock(r" CORP\Ann ".to_owned()));
     fleet.is_refused(&bob(), lift(), "no account with that name is blocked");
     (0..DENIALS_PER_HOUR_MAX)

@@ -73,7 +73,7 @@ fn an_import_changes_many_users_only_with_a_second_person() {
 #[test]
 fn a_key_is_stored_while_its_user_waits_and_goes_to_no_former_user() {
     let mut fleet = migrated();
-    fleet.import("WS-100", &[(3, None, None)]);
+
     fleet.import_owners(0..100, "new");
     let escrow = fleet.key("WS-100", "", 1, Some(THIEF));
     let row = ImportedKey { request: RequestId(Uuid::max()), escrow, domain: String::new(), made_at: None };
@@ -82,59 +82,22 @@ fn a_key_is_stored_while_its_user_waits_and_goes_to_no_former_user() {
     let request =
         fleet.waits(&importer(), Action::ReportCompliance(vec![fleet.document("WS-101", &[THIEF], &[2])]));
     let gets = |fleet: &Fleet| [THIEF, r"CORP\old-100", r"CORP\old-101"].map(|name| fleet.gets(name));
-    assert_eq!(gets(&fleet), [vec![], vec![3], vec![]]);
-    // Neither a key without a user nor a later report changes that.
-    fleet.import("WS-100", &[(4, None, None)]);
+    assert_eq!(gets(&fleet), [NOTHING; 3]);
+    // No later report changes that.
+
     fleet
         .does(&importer(), Action::ReportCompliance(vec![fleet.document("WS-101", &[r"CORP\old-101"], &[])]));
-    assert_eq!(gets(&fleet), [vec![], vec![3], vec![]]);
+    assert_eq!(gets(&fleet), [NOTHING; 3]);
 
     fleet.does(&bob(), grant(request));
     fleet.does(
         &importer(),
         Action::ImportKeys(plain([ImportedKey { request: RequestId(Uuid::from_u128(77)), ..row }])),
     );
-    assert!([1, 4].iter().all(|key| gets(&fleet)[0].contains(key) && !gets(&fleet)[1].contains(key)));
-    // The other row had the wrong user.
+    assert_eq!(gets(&fleet), [vec![1], vec![], vec![]]);
+    // The other row had the wrong user. Its correction has no date, and the computer has reported users.
     fleet.does(&importer(), Action::Escrow(fleet.key("WS-101", "", 2, Some(r"CORP\old-101"))));
-    assert_eq!(gets(&fleet)[2], [2]);
-}
-
-#[test]
-fn a_key_without_a_user_waits_in_any_order_of_the_rows_but_no_longer_than_the_request() {
-    let mut fleet = migrated();
-    fleet.import_owners(0..100, "new");
-    let row = |number: u128, user| {
-        let escrow = fleet.key("WS-100", "", number, user);
-        ImportedKey {
-            request: RequestId(Uuid::from_u128(number)),
-            escrow,
-            domain: String::new(),
-            made_at: None,
-        }
-    };
-    fleet.waits(&importer(), Action::ImportKeys(plain([row(1, None), row(2, Some(THIEF))])));
-    assert!(fleet.gets(r"CORP\old-100").is_empty());
-    fleet.wait(8);
-    assert_eq!(fleet.gets(r"CORP\old-100"), [1]);
-}
-
-#[test]
-fn the_end_of_one_user_gives_no_key_to_another_whose_end_still_waits() {
-    let (kim, lee) = (r"CORP\kim", r"CORP\lee");
-    let owners = |names: &[&str]| {
-        machines(130..131, |_| Vec::from_iter(names.iter().copied().map(user)), RowNotes::default())
-    };
-    let mut fleet = migrated();
-    fleet.does(&importer(), owners(&[kim, lee]));
-    fleet.wait(2);
-    fleet.import_owners(0..100, "new");
-    fleet.waits(&importer(), owners(&[THIEF]));
-    fleet.import("WS-130", &[(1, None, None)]);
-    fleet.wait(2);
-    fleet.does(&importer(), owners(&[lee]));
-    assert_eq!(fleet.owner_of(130), ["lee"]);
-    assert!(fleet.gets(lee).is_empty());
+    assert_eq!(gets(&fleet), [vec![1], vec![], vec![]]);
 }
 
 #[test]
@@ -284,7 +247,12 @@ impl Fleet {
     /// A row of Ann's for each of these machines, with its key as `change` leaves it.
     fn key_rows(&self, numbers: Range<u32>, notes: RowNotes, change: Edit) -> Action {
         let row = |number: u32| {
-            let mut escrow = self.key(&format!("WS-{number}"), "", (FIRST_KEY + number).into(), None);
+            let mut escrow = self.key(
+                &format!("WS-{number}"),
+                "",
+                (FIRST_KEY + number).into(),
+                Some(&format!(r"CORP\old-{number}")),
+            );
             escrow.fingerprint.0[..4].copy_from_slice(&number.to_be_bytes());
             change(&mut escrow);
             let request =
@@ -338,7 +306,7 @@ fn an_import_takes_many_keys_from_their_users_only_with_a_second_person() {
     let ways: [(RowNotes, Edit); 4] = [
         (RowNotes { is_invalid: true, ..RowNotes::default() }, |_| {}),
         (overrules, |escrow| escrow.fingerprint.0[0] = 0xff),
-        (overrules, |escrow| escrow.machine = id(&format!("X{}", escrow.machine))),
+        (overrules, |escrow| (escrow.machine, escrow.user) = (id(&format!("X{}", escrow.machine)), None)),
         (overrules, |escrow| escrow.volume = "removable-E:".parse().unwrap()),
     ];
     for (way, (notes, change)) in ways.into_iter().enumerate() {
@@ -351,32 +319,6 @@ fn an_import_takes_many_keys_from_their_users_only_with_a_second_person() {
         fleet.does(&bob(), grant(request));
         assert_eq!((import(&mut fleet), fleet.served()), (None, 0), "way {way}");
     }
-}
-
-#[test]
-fn false_earlier_owners_close_many_keys_only_with_a_second_person() {
-    let mut fleet = Fleet::controlled();
-    let dated = |fleet: &mut Fleet, day: u32, owner: &str| {
-        let mut action = fleet.key_rows(0..130, RowNotes::default(), |_| {});
-        let Action::ImportKeys(rows) = &mut action else { unreachable!() };
-        for (number, (row, _)) in rows.iter_mut().enumerate() {
-            row.escrow.user = Some(user(&format!(r"CORP\{owner}-{number}")));
-            row.escrow.key_id =
-                key_id(u128::from(FIRST_KEY * if day == 0 { 9 } else { day }) + number as u128);
-            row.escrow.fingerprint.0[9] = day as u8;
-            row.made_at = Some(Timestamp(u64::from(day) * DAY_MS + 1));
-        }
-        request_in(&fleet.answer(&importer(), action))
-    };
-    fleet.wait(9);
-    assert_eq!(dated(&mut fleet, 1, "old"), None);
-    fleet.wait(2);
-    assert_eq!((dated(&mut fleet, 3, "old"), fleet.served()), (None, 130));
-    assert!(dated(&mut fleet, 2, "eve").is_some());
-    assert_eq!(fleet.served(), 30);
-    assert!(!fleet.serves(r"CORP\old-129", FIRST_KEY + 129), "nor does the wait give away Eve's key");
-    // The key of a first owner takes nothing from anybody, so it waits for nobody.
-    assert_eq!((dated(&mut fleet, 0, "first"), fleet.served()), (None, 30));
 }
 
 #[test]

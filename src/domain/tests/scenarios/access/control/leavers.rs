@@ -1,7 +1,7 @@
 //! Accounts that an import calls disabled.
 
 use strongroom_domain::access::credentials::invitations::ProfileRecord;
-use strongroom_domain::access::disclosure::cause_for;
+use strongroom_domain::access::disclosure::reason_for;
 use strongroom_domain::access::people::accounts::{
     AccessFinder, AccountStatus, DirectoryRun, ImportedAccount, enabled_in,
 };
@@ -48,7 +48,7 @@ impl Fleet {
     fn reason_of_first_key(&self, name: &str) -> Reason {
         let state = &self.replica.state;
         let key = lookup::key(state, key_id(1)).unwrap().unwrap();
-        cause_for(state, &lookup::policy(state).unwrap(), &key, &user(name), self.now).unwrap().reason()
+        reason_for(state, &key, &user(name), self.now).unwrap()
     }
 
     pub(super) fn is_disabled(&self, name: &str) -> bool {
@@ -58,13 +58,13 @@ impl Fleet {
 
 pub(super) fn with_ada() -> Fleet {
     let mut fleet = Fleet::staffed();
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     fleet.import_account(&[UPN, ADA, SID], true);
     fleet
 }
 
 #[test]
-fn a_disabled_account_gets_no_key_until_it_is_enabled_again() {
+fn a_disabled_account_gets_no_key_until_it_is_enabled_and_assigned_again() {
     let mut fleet = with_ada();
     fleet.import_account(&[UPN, ADA, SID], false);
     assert_eq!([UPN, ADA, SID].map(|name| fleet.reason_of_first_key(name)), [Reason::Disabled; 3]);
@@ -75,6 +75,8 @@ fn a_disabled_account_gets_no_key_until_it_is_enabled_again() {
     fleet.is_refused(&desk, escalated, "disabled or expired");
     fleet.is_refused(&staff(Role::SelfService, "corp/ada"), reveal(1), "disabled or expired");
     fleet.import_account(&[UPN, ADA, SID], true);
+    assert_eq!(fleet.gets(UPN), NOTHING);
+    fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
     assert_eq!(fleet.gets(UPN), [1]);
 }
 
@@ -113,7 +115,7 @@ fn an_account_is_listed_under_its_own_domain_until_it_has_ended() {
     fleet.import_account(&[UPN, SID], false);
     assert!(fleet.gets(ADA).is_empty() && listed(&fleet, None) == [ben]);
     fleet.import_account(&[ADA, UPN, SID], true);
-    assert!(fleet.gets(ADA) == [1] && listed(&fleet, None)[0] == ada);
+    assert!(!fleet.is_disabled(ADA) && listed(&fleet, None)[0] == ada);
 }
 
 #[test]
@@ -151,16 +153,16 @@ fn only_the_account_that_has_ended_enables_its_person_again() {
     let (with_sid, without) = ([ADA, SID], [ADA]);
     for (ended, other) in [(&with_sid[..], &without[..]), (&without, &with_sid)] {
         let mut fleet = Fleet::staffed();
-        fleet.escrow(&named("PC-1"), 1, Some(ADA));
+        fleet.escrow_for(&named("PC-1"), 1, ADA);
         fleet.import_account(ended, false);
         // The first run must leave no link by which the second one succeeds.
         for _run in 0..2 {
             let answer = fleet.answer(&directory(), import_of(vec![account(other, true)]));
             assert!(format!("{answer:?}").contains("may describe a different person"), "{answer:?}");
-            assert!(fleet.gets(ADA).is_empty());
+            assert!(fleet.is_disabled(ADA));
         }
         fleet.import_account(ended, true);
-        assert_eq!(fleet.gets(ADA), [1]);
+        assert!(!fleet.is_disabled(ADA));
     }
 }
 

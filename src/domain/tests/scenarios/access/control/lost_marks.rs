@@ -11,7 +11,7 @@ use super::*;
 fn a_lost_mark_comes_back_unless_the_account_was_enabled_since() {
     let mut fleet = with_ada();
     let lost = fleet.losing(|fleet| fleet.import_account(&[UPN, ADA, SID], false));
-    assert_eq!(fleet.merge(&lost), ["account-disabled"]);
+    assert_eq!(fleet.merge(&lost), ["account-disabled", "assignment-ended"]);
     fleet.import_account(&[ADA], true);
     assert!(fleet.is_disabled(ADA), "it still needs her SID");
     fleet.import_account(&[UPN, ADA, SID], true);
@@ -24,7 +24,7 @@ fn a_lost_mark_holds_without_its_person_until_an_import_or_a_release_decides() {
         let mut fleet = Fleet::staffed();
         fleet.import("PC-1", &[(1, Some(ADA), None)]);
         let lost = fleet.losing(|fleet| fleet.import_account(&[UPN, ADA, SID], false));
-        assert_eq!(fleet.merge(&lost), ["account-disabled"]);
+        assert_eq!(fleet.merge(&lost), ["account-disabled", "assignment-ended"]);
         assert_eq!(fleet.gets(ADA), NOTHING);
         let subject = Subject::new("https://login.corp.example", "ada").unwrap();
         assert!(blocks_sign_in(&fleet.replica.state, &subject, &[user(UPN)]).unwrap());
@@ -35,7 +35,10 @@ fn a_lost_mark_holds_without_its_person_until_an_import_or_a_release_decides() {
             fleet.import_person(&[UPN, ADA]);
             assert_eq!(fleet.gets(UPN), NOTHING);
             fleet.import_account(&[UPN, ADA, SID], true);
-            assert_eq!((fleet.merge(&lost).len(), fleet.gets(UPN)), (0, vec![1]));
+            assert_eq!(
+                (fleet.merge(&lost).len(), fleet.is_disabled(UPN), fleet.gets(UPN)),
+                (0, false, vec![])
+            );
         }
     }
 }
@@ -72,7 +75,7 @@ fn only_its_own_account_ends_a_lost_mark_whichever_names_the_backup_has() {
         fleet.import_account(&[UPN, ADA, SID], false);
         assert_eq!([UPN, ADA, SID].map(|name| fleet.is_disabled(name)), [true; 3], "{saved:?}");
         fleet.import_account(&[UPN, ADA, SID], true);
-        assert_eq!([UPN, ADA, SID].map(|name| fleet.gets(name)), [[1]; 3], "{saved:?}");
+        assert_eq!([UPN, ADA, SID].map(|name| fleet.is_disabled(name)), [false; 3], "{saved:?}");
     }
 }
 
@@ -87,8 +90,12 @@ fn a_forged_mark_links_no_names_and_stops_only_a_few_colleagues() {
         );
         fleet.import_account(&["f@x.example", "g@x.example"], false);
     });
-    assert_eq!(fleet.offer_changes(&forged, true), ["account-disabled", "account-disabled!"]);
+    assert_eq!(
+        fleet.offer_changes(&forged, true),
+        ["account-disabled", "account-disabled!", "assignment-ended"]
+    );
     fleet.import_account(&[BEN], true);
+    fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
     assert_eq!([fleet.gets(ADA), fleet.gets(BEN)], [vec![1], vec![]]);
 }
 

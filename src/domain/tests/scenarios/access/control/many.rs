@@ -58,7 +58,7 @@ impl Fleet {
 
     fn page_after(&self, after: Option<&MachineId>) -> Page {
         let many = ManyRequest::stored(&self.replica.state, self.now).unwrap().remove(0);
-        many.page(&self.replica.state, &Default::default(), after, self.now).unwrap()
+        many.page(&self.replica.state, &Default::default(), after).unwrap()
     }
 
     /// The second person of each key that was shown.

@@ -3,7 +3,6 @@
 mod desk;
 mod imports;
 mod leavers;
-mod listings;
 mod lost_marks;
 mod many;
 mod need;
@@ -12,9 +11,9 @@ mod search;
 mod sources;
 mod table;
 
+use strongroom_domain::access::approvals;
 use strongroom_domain::access::approvals::request::{REQUESTS_OF_ONE_MAX, Request, purge_asked_by};
 use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::approvals::{self};
 use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee, ProfileRecord};
 use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::access::credentials::setup::{SETUP_INVITATION_HOURS, profiles_of_setup};

@@ -82,7 +82,7 @@ fn a_merge_that_pushes_a_former_user_out_keeps_her_need() {
     let mut fleet = guarded();
     fleet.escrow(&named("LT-3"), 3, Some(CEO));
     fleet.change("LT-3", MachineChange::RemoveUser(user(CEO)));
-    for number in 0..strongroom_domain::access::records::usage::PEOPLE_MAX {
+    for number in 0..330 {
         let name = user(&format!(r"CORP\nobody{number}"));
         fleet.change("PC-2", MachineChange::AddUser(name.clone()));
         fleet.change("PC-2", MachineChange::RemoveUser(name));

@@ -16,7 +16,6 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "MachineRetired",
             "KeyMoved",
             "KeyOverruled",
-            "KeyMisfiled",
             "KeyUnimported",
             "KeyGuarded",
             "KeysInUse",
@@ -24,12 +23,10 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "AccountDisabled",
             "CertificatesEnded",
             "ControlSwitchedOn",
+            "TiesHeld",
         ],
     ),
-    (
-        "apply only notes this lost change",
-        &["NodeRemoved", "AuthorityChanged", "ListStored", "MachineRenamed", "ImportUndone"],
-    ),
+    ("apply only notes this lost change", &["NodeRemoved", "AuthorityChanged", "ListStored", "ImportUndone"]),
     (
         "only nodes send it, and apply refuses every other role",
         &[

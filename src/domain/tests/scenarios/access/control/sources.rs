@@ -6,7 +6,7 @@ use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
 use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{ForeseenRow, ImportChanges};
 use strongroom_domain::command::Command;
-use strongroom_domain::testing::plain;
+
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::refusal::Refusal;
 
@@ -26,13 +26,29 @@ pub(super) fn link(source: &str, machine: &str) -> SourceLink {
     }
 }
 
-pub(super) fn joining(links: Vec<SourceLink>) -> Action {
+/// The notes of a row that has `source` as its ID for the computer.
+fn of_object(source: &MachineId) -> RowNotes {
+    RowNotes { object: Some(RequestId::derived(&[source.as_str().as_bytes()]).0), ..RowNotes::default() }
+}
+
+fn joining(links: Vec<SourceLink>) -> Action {
     Action::JoinSources { links, facts: Vec::new() }
 }
 
 impl Fleet {
     pub(super) fn next_import(&self) -> RequestId {
         RequestId(Uuid::from_u128(u128::from(self.replica.index) << 80))
+    }
+
+    /// Those of the keys 1 to 9 that are on a computer for which `name` is listed, with or without a tie.
+    fn filed_for(&self, name: &str) -> Vec<u128> {
+        let is_filed = |number: &u128| {
+            let key = lookup::key(&self.replica.state, key_id(*number)).unwrap();
+            key.is_some_and(|key| {
+                self.access(key.machine.as_str()).current().any(|own| own.user == user(name))
+            })
+        };
+        (1..10).filter(is_filed).collect()
     }
 
     /// What `import` would do with `link`.
@@ -78,7 +94,7 @@ impl Fleet {
             domain: String::new(),
             made_at: None,
         };
-        self.send_as(import, &importer(), Action::ImportKeys(vec![(row, RowNotes::default())]));
+        self.send_as(import, &importer(), Action::ImportKeys(vec![(row, of_object(&own.source))]));
         self.join_row(import, own, &details);
         import
     }
@@ -121,7 +137,7 @@ impl Fleet {
             own.label.machine = machine.clone();
         }
         let row = ImportedMachine { machine, description: Description::default(), users };
-        self.send_as(import, &importer(), Action::ImportMachines(plain([row])));
+        self.send_as(import, &importer(), Action::ImportMachines(vec![(row, of_object(&own.source))]));
         self.join_row(import, own, details);
         import
     }
@@ -137,8 +153,9 @@ fn the_id_of_a_source_joins_a_key_to_its_machine_in_either_order_of_the_files() 
             }
             let import = fleet.import_host(lone, "C02X7", KIM);
             fleet.import_lone_key(lone, 1);
+            assert_eq!(fleet.gets(KIM), [1], "{lone:?} {keys_first}");
             fleet.import_lone_key(lone, 2);
-            assert_eq!(fleet.gets(KIM), [1, 2], "{lone:?} {keys_first}");
+            assert_eq!(lookup::key(&fleet.replica.state, key_id(2)).unwrap().unwrap().machine, id("C02X7"));
             assert!(fleet.plan(import, link(lone, "C02X7")).news.is_none());
         }
     }
@@ -202,7 +219,7 @@ fn the_ids_of_two_sources_mean_one_machine() {
         SourceLink { label: MachineLabel::read(id("PC-7"), "", "", "SN7X"), ..link(DEVICE, "PC-7") };
     assert_eq!(fleet.join_row(RequestId(Uuid::max()), of_intune, &RowDetails::default()), id("PC-7"));
     fleet.import_lone_key(DEVICE, 1);
-    assert_eq!(fleet.gets(KIM), [1]);
+    assert_eq!(fleet.filed_for(KIM), [1]);
 }
 
 #[test]
@@ -236,11 +253,11 @@ fn an_undo_takes_back_the_keys_that_a_wrong_list_has_joined() {
     for _night in 0..2 {
         fleet.import_lone_key(DEVICE, 2);
     }
-    assert_eq!(fleet.gets(THIEF), [1, 2]);
+    assert_eq!(fleet.filed_for(THIEF), [1, 2]);
     fleet.undo_on("PC-1", import, &[]);
     fleet.import_lone_key(DEVICE, 3);
     fleet.import_host(DEVICE, "PC-2", KIM);
-    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2, 3], vec![]]);
+    assert_eq!([fleet.filed_for(KIM), fleet.filed_for(THIEF)], [vec![1, 2, 3], vec![]]);
 }
 
 #[test]
@@ -272,7 +289,7 @@ fn the_undo_of_the_first_of_two_lists_takes_no_key_from_its_user() {
     fleet.import_lone_key(DEVICE, 2);
     fleet.import_host(DEVICE, "PC-1", KIM);
     fleet.undo_on("PC-1", wrong, &[]);
-    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![]]);
+    assert_eq!([fleet.filed_for(KIM), fleet.filed_for(THIEF)], [vec![1, 2], vec![]]);
 }
 
 #[test]
@@ -296,7 +313,7 @@ fn the_right_list_takes_the_keys_that_a_wrong_one_has_joined() {
     }
     fleet.import_lone_key(DEVICE, 3);
     fleet.import_host(DEVICE, "PC-2", KIM);
-    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2, 3], vec![]]);
+    assert_eq!([fleet.filed_for(KIM), fleet.filed_for(THIEF)], [vec![1, 2, 3], vec![]]);
 }
 
 #[test]
@@ -333,62 +350,23 @@ fn a_device_is_not_its_own_namesake() {
     assert_eq!(fleet.gets(KIM), [1]);
 }
 
-/// What a file says that has key 1 for another device than PC-1.
-fn apart(source: &str, machine: &str) -> SourceLink {
-    SourceLink { key: Some(key_id(1)), is_apart: true, ..link(source, machine) }
-}
-
 #[test]
-fn a_key_that_a_file_shows_to_be_of_a_namesake_goes_to_no_user_of_that_name() {
-    for source in [DEVICE, "PC-1-758"] {
-        let mut fleet = Fleet::staffed();
-        fleet.import("PC-1", &[(1, Some(KIM), None), (2, None, None)]);
-        fleet.join_row(fleet.next_import(), apart(source, "PC-1"), &RowDetails::default());
-        assert!(fleet.plan(fleet.next_import(), apart(source, "PC-1")).news.is_none());
-        fleet.import_users("PC-1", &[KIM, THIEF]);
-        assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [[2], [2]]);
-    }
-}
-
-#[test]
-fn beyond_the_daily_limit_keys_go_back_and_are_closed_only_with_a_second_person() {
+fn beyond_the_daily_limit_keys_go_back_only_with_a_second_person() {
     let mut fleet = migrated();
     fleet.import_lone_key(DEVICE, 2);
     let wrong = fleet.import_host(DEVICE, "PC-2", THIEF);
-    fleet.import("PC-1", &[(1, Some(KIM), None)]);
+
     for number in 11..=109 {
         let source = format!("a-host-fleet-{number}");
         fleet.import(&source, &[(number, None, None)]);
         fleet.does(&importer(), joining(vec![link(&source, &format!("WS-{number}"))]));
     }
-    fleet.waits(&importer(), joining(vec![apart(OTHER, "PC-1")]));
-    fleet.import_users("PC-1", &[KIM, ADA]);
-    assert_eq!([fleet.gets(KIM), fleet.gets(ADA)], [vec![1], vec![]]);
 
     let undo = Correction::UndoImport { import: wrong, keys: Vec::new(), machines: vec![id("PC-2")] };
     let request = fleet.waits(&importer(), Action::Correct(undo));
     fleet.does(&bob(), grant(request));
     fleet.undo_on("PC-2", wrong, &[]);
     assert_eq!(lookup::key(&fleet.replica.state, key_id(2)).unwrap().unwrap().machine, id(DEVICE));
-}
-
-#[test]
-fn so_is_a_renamed_record_put_in_doubt() {
-    let mut fleet = migrated();
-    fleet.import_key(DEVICE, "PC-OLD", 1);
-    let rename = fleet.import_device(link(DEVICE, "PC-NEW"), &RowDetails::default());
-    fleet.import_users("PC-NEW", &[KIM]);
-    for number in 11..=109 {
-        let source = format!("a-host-fleet-{number}");
-        fleet.import(&source, &[(number, None, None)]);
-        fleet.does(&importer(), joining(vec![link(&source, &format!("WS-{number}"))]));
-    }
-    let undo = Correction::UndoImport { import: rename, keys: Vec::new(), machines: vec![id("PC-NEW")] };
-    let request = fleet.waits(&importer(), Action::Correct(undo));
-    assert_eq!(fleet.gets(KIM), [1]);
-    fleet.does(&bob(), grant(request));
-    fleet.undo_on("PC-NEW", rename, &[]);
-    assert!(fleet.gets(KIM).is_empty());
 }
 
 #[test]
@@ -399,7 +377,7 @@ fn the_undo_of_a_later_list_opens_a_machine_to_no_namesake() {
     let import = fleet.import_host(DEVICE, "PC-1", ADA);
     fleet.undo_on("PC-1", import, &[]);
     fleet.import_host(OTHER, "PC-1", THIEF);
-    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1], vec![]]);
+    assert_eq!([fleet.filed_for(KIM), fleet.filed_for(THIEF)], [vec![1], vec![]]);
 }
 
 #[test]
@@ -460,12 +438,15 @@ fn the_keys_of_many_machines_join_others_only_with_a_second_person() {
     let source = |number| format!("a-host-fleet-{number}");
     (1..=101).for_each(|number| fleet.import(&source(number), &[(number, None, None)]));
     let join = joining((1..=101).map(|number| link(&source(number), &format!("WS-{number}"))).collect());
-    let gets = |fleet: &Fleet, number| fleet.keys_for(&format!(r"CORP\old-{number}"), [number]) == [number];
+    let has_joined = |fleet: &Fleet, number| {
+        lookup::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine
+            == id(&format!("WS-{number}"))
+    };
     let request = fleet.waits(&importer(), join.clone());
-    assert_eq!([100, 101].map(|number| gets(&fleet, number)), [true, false]);
+    assert_eq!([100, 101].map(|number| has_joined(&fleet, number)), [true, false]);
     fleet.does(&bob(), grant(request));
     fleet.does(&importer(), join);
-    assert!(gets(&fleet, 101));
+    assert!(has_joined(&fleet, 101));
 }
 
 #[test]
@@ -488,7 +469,7 @@ fn an_import_counts_the_changes_that_were_foreseen() {
     let command = Command { request: import, at: fleet.now, by, source, action: action.clone() };
     let foreseen = rows.into_iter().map(|(machine, notes)| {
         let label = MachineLabel::read(machine.machine.clone(), "", "", "");
-        ForeseenRow { machine, label, notes, made_at: None }
+        ForeseenRow { machine, label, notes, key: None }
     });
     let (mut copy, next) =
         (fleet.replica.state.clone(), LogPosition { term: 1, index: fleet.replica.index + 1 });

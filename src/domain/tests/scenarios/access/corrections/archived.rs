@@ -1,6 +1,5 @@
 //! A key that was archived goes to no later owner, and still tells of a change of owner.
 
-use strongroom_domain::access::records::drives::ClosedKey;
 use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use strongroom_domain::state::{StateExt as _, Table};
 
@@ -64,30 +63,12 @@ fn a_correction_does_not_open_a_key_that_was_archived() {
 }
 
 #[test]
-fn a_key_that_was_archived_closes_the_older_keys_of_a_later_import() {
-    // With more keys archived after it, the key of Ben is not read at all.
-    for later in [0, KEYS_PER_MACHINE_MAX as u64] {
-        let mut fleet = Fleet::new();
-        fleet.import_dated(2, Some(BEN), 10);
-        fleet.fill(2);
-        fleet.import_dated(3, None, 5);
-        fleet.assert_archived(2);
-        for number in 5_000..5_000 + later {
-            let KeyRecord { id: key_id, machine, .. } = fleet.filler(number.into(), 2);
-            fleet.replica.state.put(&OlderKey { machine, number, key_id, at: Timestamp(0) });
-        }
-        fleet.import_dated(1, Some(ADA), 100);
-        assert_eq!(fleet.gets(BEN), [2, 3]);
-    }
-}
-
-#[test]
 fn a_new_disk_is_noticed_although_the_key_of_the_old_one_was_archived() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
-    fleet.escrow(&laptop, 1, Some(ADA));
+    fleet.escrow_for(&laptop, 1, ADA);
     fleet.report(&laptop, &[ADA], &[1]);
     fleet.fill(1);
-    fleet.escrow(&laptop, 2, Some(BEN));
+    fleet.escrow_for(&laptop, 2, BEN);
     fleet.report(&laptop, &[BEN], &[2]);
     fleet.assert_archived(1);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
@@ -96,9 +77,9 @@ fn a_new_disk_is_noticed_although_the_key_of_the_old_one_was_archived() {
 #[test]
 fn a_first_report_notices_a_new_disk_although_every_key_of_the_old_one_was_archived() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
-    fleet.escrow(&laptop, 1, Some(ADA));
+    fleet.escrow_for(&laptop, 1, ADA);
     fleet.fill(1);
-    fleet.escrow(&laptop, 2, Some(BEN));
+    fleet.escrow_for(&laptop, 2, BEN);
     fleet.report(&laptop, &[BEN], &[2]);
     fleet.assert_archived(1);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
@@ -108,17 +89,17 @@ fn a_first_report_notices_a_new_disk_although_every_key_of_the_old_one_was_archi
 fn a_long_history_of_closed_keys_opens_none() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
     for (key, owner) in [(1, ADA), (2, BEN)] {
-        fleet.escrow(&laptop, key, Some(owner));
+        fleet.escrow_for(&laptop, key, owner);
         fleet.report(&laptop, &[owner], &[key]);
     }
     let mut access = fleet.access("PC-1");
     for number in 1..KEYS_PER_MACHINE_MAX as u64 {
         let KeyRecord { id: key_id, machine, .. } = fleet.filler(1_000 + u128::from(number), 2);
         fleet.replica.state.put(&OlderKey { machine, number, key_id, at: Timestamp(0) });
-        access.closed_keys.push(ClosedKey { key_id, at: fleet.now, by_import: false });
+        access.closed_keys.push(key_id);
     }
     fleet.replica.state.put(&access);
-    fleet.escrow(&laptop, 3, Some(CLEO));
+    fleet.escrow_for(&laptop, 3, CLEO);
     fleet.report(&laptop, &[CLEO], &[3]);
     assert_eq!(fleet.keys_for(CLEO, [1, 2, 3, 1_001]), [3]);
     assert!(fleet.access("PC-1").closed_keys.len() <= KEYS_PER_MACHINE_MAX);

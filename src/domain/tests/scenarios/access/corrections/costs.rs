@@ -173,14 +173,18 @@ fn a_merge_reads_each_key_once_for_an_entry() {
 }
 
 #[test]
-fn a_report_does_not_read_every_key_that_its_machine_shares() {
-    assert_flat(20, |count| {
-        let mut fleet = Fleet::with_keys(count);
-        fleet.entry(IMPORT, (0..count).map(|key| line("PC-2", 1_000 + key, None).with_secret(key)));
+fn a_report_does_not_read_the_other_copies_of_the_keys_that_its_machine_shares() {
+    let [apart, shared] = [2_000, 0].map(|first_secret| {
+        let mut fleet = Fleet::with_keys(80);
+        fleet.entry(
+            IMPORT,
+            (0..80).map(|key| line("PC-2", 1_000 + key, None).with_secret(first_secret + key)),
+        );
         fleet.report(&named("PC-2"), &[ADA], &[1_000]);
-        assert!(!fleet.access("PC-2").shared.is_empty());
+        assert_eq!(fleet.access("PC-2").shared.is_empty(), first_secret > 0);
         rows_read(|| fleet.report(&named("PC-2"), &[ADA], &[1_000]))
     });
+    assert!(shared <= apart + apart / 4, "{shared} with copies, and {apart} without");
 }
 
 #[test]

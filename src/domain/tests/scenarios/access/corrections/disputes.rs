@@ -15,7 +15,7 @@ fn the_secret_of_the_device_takes_the_id_of_a_wrong_import_and_both_stay() {
         fleet.file(&[line("PC-1", 1, Some(ADA)).with_secret(9).overruling()]);
         assert_eq!(fleet.keys(), ["PC-1 *=9 disputed", "PC-1 1=1 active"]);
     }
-    assert_eq!((fleet.secrets_for(ADA), fleet.findings()), (vec![1], vec!["PC-1 key-disputed".to_owned()]));
+    assert_eq!((fleet.secrets_for(ADA), fleet.findings()), (vec![], vec!["PC-1 key-disputed".to_owned()]));
     let query = Query { key_id_prefix: Some(key_id(1).to_string().parse().unwrap()), ..Query::default() };
     let found = lookup::find(&fleet.replica.state, &query).unwrap().keys;
     assert_eq!(found.iter().map(|found| secret_of(&found.key)).collect::<Vec<_>>(), [1, 9]);
@@ -31,7 +31,7 @@ fn a_device_that_has_proved_nothing_is_acknowledged_and_its_users_never_get_the_
     fleet.file(&[line("PC-1", 1, Some(ADA))]);
     for _ in 0..2 {
         assert!(
-            matches!(fleet.send(&stranger, 1, 9, Some(THIEF)), Reply::Escrowed(kept) if kept.key_id == key_id(1))
+            matches!(fleet.send_for(&stranger, 1, 9, THIEF), Reply::Escrowed(kept) if kept.key_id == key_id(1))
         );
         fleet.confirm(&stranger, 1);
         fleet.report(&stranger, &[THIEF], &[1]);
@@ -39,7 +39,7 @@ fn a_device_that_has_proved_nothing_is_acknowledged_and_its_users_never_get_the_
         assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(THIEF)), (vec![1], vec![9]));
     }
     fleet.change("PC-1", MachineChange::AcceptDevice(stranger.1.device().unwrap()));
-    fleet.send(&stranger, 1, 9, Some(THIEF));
+    fleet.send_for(&stranger, 1, 9, THIEF);
     assert_eq!(
         (fleet.keys(), fleet.secrets_for(THIEF)),
         (vec!["PC-1 *=1 disputed".to_owned(), "PC-1 1=9 active".to_owned()], vec![9])
@@ -49,7 +49,7 @@ fn a_device_that_has_proved_nothing_is_acknowledged_and_its_users_never_get_the_
 #[test]
 fn any_other_conflict_is_refused_and_stored_as_disputed_up_to_a_bound() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
-    fleet.escrow(&laptop, 1, Some(ADA));
+    fleet.escrow_for(&laptop, 1, ADA);
     for secret in 10..10 + DISPUTED_MAX as u128 {
         let why = refusal(fleet.send(&laptop, 1, secret, None));
         assert!(
@@ -61,7 +61,7 @@ fn any_other_conflict_is_refused_and_stored_as_disputed_up_to_a_bound() {
     assert!(refusal(fleet.send(&laptop, 1, 10, None)).contains("stored as the conflicting key"));
     assert_eq!((fleet.all_keys().len(), fleet.secrets_for(ADA)), (1 + DISPUTED_MAX, vec![1]));
     fleet.correct(Correction::RestoreKey { key_id: fleet.id_of(12, KeyState::Disputed) });
-    assert_eq!((fleet.id_of(12, KeyState::Active), fleet.secrets_for(ADA)), (key_id(1), vec![12]));
+    assert_eq!((fleet.id_of(12, KeyState::Active), fleet.secrets_for(ADA)), (key_id(1), vec![]));
     fleet.correct(Correction::RestoreKey { key_id: fleet.id_of(1, KeyState::Withdrawn) });
     assert_eq!(fleet.secrets_for(ADA), [1]);
 }
@@ -82,11 +82,11 @@ fn a_stranger_cannot_use_up_the_disputed_keys_of_the_real_device() {
 fn a_moved_disk_is_a_finding_until_an_officer_moves_its_key() {
     let (mut fleet, second) = (Fleet::new(), self_named("PC-2", 2));
     fleet.file(&[line("PC-1", 1, Some(ADA))]);
-    let why = refusal(fleet.send(&second, 1, 1, Some(BEN)));
+    let why = refusal(fleet.send_for(&second, 1, 1, BEN));
     assert!(why.contains("--to PC-2`") && !why.contains("PC-1"), "{why}");
     assert_eq!(fleet.findings(), ["PC-2 key-disputed"]);
     fleet.correct(Correction::MoveKey { key_id: key_id(1), to: id("PC-2") });
-    assert!(matches!(fleet.send(&second, 1, 1, Some(BEN)), Reply::Escrowed(_)));
+    assert!(matches!(fleet.send_for(&second, 1, 1, BEN), Reply::Escrowed(_)));
     assert_eq!(fleet.keys(), ["PC-2 *=1 withdrawn", "PC-2 1=1 active"]);
     assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(BEN), fleet.findings()), (vec![], vec![1], vec![]));
 }
@@ -209,7 +209,7 @@ fn a_device_cannot_take_the_id_of_a_disputed_key_of_another_machine() {
 fn a_copy_of_a_secret_is_guarded_as_the_machine_that_it_opens() {
     let mut fleet = Fleet::new();
     for (number, machine) in (1..).zip(["PC-1", "CEO-1"]) {
-        fleet.send(&named(machine), number, 7, Some(ADA));
+        fleet.send_for(&named(machine), number, 7, ADA);
     }
     assert!(!fleet.needs_approval(1));
     fleet.correct(Correction::Lose { machine: id("CEO-1"), reason: String::new(), at: None });

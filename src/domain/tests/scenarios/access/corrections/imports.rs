@@ -17,7 +17,8 @@ fn keys_under_each_others_machines_stay_there_until_a_correction_moves_them() {
     let (_, answers) = fleet.file(&right);
     assert!(matches!(&answers[0], EscrowAnswer::Escrowed(kept) if kept.machine == id("PC-2")), "{answers:?}");
     assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(BEN)), (vec![2], vec![1]));
-    fleet.file(&right.map(Line::overruling));
+    // The first row comes while PC-1 still has both keys, so only its repetition ties.
+    (0..2).for_each(|_| _ = fleet.file(&right.map(Line::overruling)));
     assert_eq!(
         (fleet.secrets_for(ADA), fleet.secrets_for(BEN), fleet.findings()),
         (vec![1], vec![2], vec![])
@@ -58,7 +59,7 @@ fn an_undo_withdraws_what_no_device_has_sent_and_retires_what_nothing_else_named
     );
     assert_eq!(
         (fleet.secrets_for(ADA), fleet.secrets_for(BEN), fleet.counted()),
-        (vec![1, 3], vec![], vec!["PC-1".to_owned()])
+        (vec![], vec![], vec!["PC-1".to_owned()])
     );
     fleet.file(&[line("TYPO", 4, Some(BEN))]);
     assert_eq!((fleet.secrets_for(BEN), fleet.counted().len()), (vec![4], 2));
@@ -71,12 +72,12 @@ fn handed_over(days: u64) -> [Line; 2] {
 }
 
 #[test]
-fn an_undo_takes_back_wrong_dates_so_that_the_corrected_file_closes_the_previous_owners_key() {
+fn an_undo_takes_back_wrong_dates_so_that_the_corrected_file_ties_the_newest_key() {
     let mut fleet = Fleet::new();
     let (wrong, _) = fleet.file(&handed_over(400));
     fleet.undo(wrong);
     fleet.file(&handed_over(200));
-    assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(BEN)), (vec![2], vec![]));
+    assert_eq!((fleet.secrets_for(ADA), fleet.keys_for(BEN, [2])), (vec![2], vec![]));
 }
 
 #[test]
@@ -114,7 +115,7 @@ fn a_nightly_import_brings_back_no_withdrawn_key_and_its_rows_stop_growing() {
     for _ in 0..20 {
         assert!(fleet.file(&file).1.iter().all(|answer| matches!(answer, EscrowAnswer::Escrowed(_))));
     }
-    assert_eq!((fleet.secrets_for(ADA), fleet.access("PC-1").imports.len()), (vec![1], 3));
+    assert_eq!((fleet.state_of(2), fleet.access("PC-1").imports.0.len()), (KeyState::Withdrawn, 2));
     assert!(KeySources::read(&fleet.replica.state, key_id(1)).unwrap().claims.len() <= CLAIMS_MAX);
 }
 
@@ -138,7 +139,7 @@ fn a_key_without_a_machine_is_in_no_report_and_goes_to_the_machine_that_has_it()
     let mut fleet = Fleet::new();
     fleet.file(&[line("NO-MACHINE-01", 1, Some(BEN))]);
     assert_eq!((fleet.counted(), fleet.secrets_for(BEN)), (vec![], vec![]));
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     fleet.file(&[line("NO-MACHINE-01", 1, Some(BEN))]);
     assert_eq!(
         (fleet.keys(), fleet.secrets_for(ADA), fleet.secrets_for(BEN)),
@@ -158,11 +159,11 @@ fn a_directory_renames_a_computer_unless_it_still_has_the_old_name() {
         line("PC-2", 2, None),
     ]));
     assert_eq!(fleet.keys(), ["NEW 1=1 active", "NEW 3=3 active", "PC-2 2=2 active"]);
-    assert_eq!(fleet.secrets_for(ADA), [1, 3]);
+    assert_eq!(fleet.secrets_for(ADA), [1]);
     // A stale file renames nothing back, and the old name is free for another computer.
     fleet.file(&directory(&[line("OLD", 1, None)]));
     fleet.file(&directory(&[line("OLD", 4, Some(BEN))]));
-    assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(BEN)), (vec![1, 3], vec![2, 4]));
+    assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(BEN)), (vec![1], vec![2, 4]));
 }
 
 #[test]
@@ -176,7 +177,11 @@ fn a_directory_retires_a_computer_once_and_not_while_its_device_calls() {
     assert_eq!((fleet.counted().len(), fleet.secrets_for(ADA)), (2, vec![1]));
     let (wrong, _) = fleet.file(&deleted);
     fleet.undo(wrong);
-    assert_eq!((fleet.counted().len(), fleet.secrets_for(ADA)), (2, vec![1]));
+    assert_eq!(
+        (fleet.counted().len(), fleet.secrets_for(ADA)),
+        (2, vec![]),
+        "a retirement ends ties for good"
+    );
     fleet.file(&deleted);
     fleet.correct(Correction::Reactivate { machine: id("PC-1") });
     fleet.file(&deleted);
@@ -196,7 +201,7 @@ fn the_record_of_an_import_joins_the_device_that_has_its_name_and_its_secret() {
     fleet.send(&named("PC-1"), 3, 1, None);
     fleet.file(&[line("SN1", 1, Some(ADA))]);
     assert_eq!(fleet.counted(), ["PC-1", "PC-7"]);
-    assert_eq!(fleet.secrets_for(ADA), [1, 1, 2]);
+    assert_eq!(fleet.secrets_for(ADA), [1]);
 }
 
 #[test]
@@ -220,14 +225,14 @@ fn a_secret_that_a_person_has_seen_joins_no_records() {
     fleet.run(&caller(Role::Importer, "import"), Action::Access(AccessAction::Label(vec![label])));
     fleet.file(&[line("SN1", 1, Some(ADA)), line("SN1", 2, Some(ADA))]);
     fleet.show(1);
-    fleet.send(&named("PC-1"), 3, 1, Some(THIEF));
+    fleet.send_for(&named("PC-1"), 3, 1, THIEF);
     assert_eq!((fleet.counted().len(), fleet.secrets_for(THIEF)), (2, vec![1]));
 }
 
 #[test]
 fn a_misfiled_key_in_a_directory_joins_no_computer_in_use_with_another() {
     let mut fleet = Fleet::new();
-    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.escrow_for(&named("PC-1"), 1, ADA);
     fleet.file(
         &[line("PC-2", 2, Some(BEN)), line("PC-2", 1, Some(BEN))].map(|line| of_directory(line, false)),
     );
@@ -262,7 +267,7 @@ fn a_key_of_an_undone_import_comes_back_with_a_device_that_chose_its_name() {
     let mut fleet = Fleet::new();
     let (import, _) = fleet.file(&[line("PC-1", 1, None)]);
     fleet.undo(import);
-    fleet.send(&self_named("PC-1", 1), 1, 1, Some(ADA));
+    fleet.send_for(&self_named("PC-1", 1), 1, 1, ADA);
     assert_eq!((fleet.state_of(1), fleet.secrets_for(ADA)), (KeyState::Active, vec![1]));
 }
 
@@ -351,7 +356,7 @@ fn a_rename_in_a_directory_ends_no_retirement_by_an_officer() {
 fn a_list_of_machines_retires_one_and_brings_it_back() {
     let mut fleet = Fleet::new();
     fleet.import("PC-1", &[(1, Some(ADA), None)]);
-    for (is_retired, keys) in [(true, vec![]), (false, vec![1])] {
+    for is_retired in [true, false] {
         let row = ImportedMachine {
             machine: id("PC-1"),
             description: Description::default(),
@@ -359,7 +364,7 @@ fn a_list_of_machines_retires_one_and_brings_it_back() {
         };
         let rows = vec![(row, RowNotes { is_retired: Some(is_retired), ..RowNotes::default() })];
         fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(rows));
-        assert_eq!((fleet.access("PC-1").life.retirement().is_some(), fleet.gets(ADA)), (is_retired, keys));
+        assert_eq!((fleet.access("PC-1").life.retirement().is_some(), fleet.gets(ADA)), (is_retired, vec![]));
     }
 }
 
@@ -377,7 +382,7 @@ fn a_lost_move_and_a_lost_undo_close_their_keys_until_an_officer_repeats_them() 
     assert!(["key-moved?", "import-undone?"].iter().all(|kind| kinds.contains(&(*kind).into())), "{kinds:?}");
     assert_eq!([ADA, BEN, THIEF].map(|name| fleet.secrets_for(name)), [vec![], vec![2], vec![]]);
     correct(&mut fleet);
-    assert_eq!(fleet.merge(&lost), [""; 0]);
+    assert!(fleet.merge(&lost).iter().all(|kind| !kind.ends_with('?')));
 }
 
 #[test]
@@ -387,10 +392,10 @@ fn what_an_import_gave_is_taken_back_if_its_undo_was_lost() {
     // It names a wrong user, files a stranger's key under Ada's machine, and moves a key of hers to another.
     let wrong = [line("PC-1", 2, None), line("PC-2", 4, Some(THIEF)), line("PC-2", 3, None).overruling()];
     let (import, _) = fleet.file(&wrong);
-    assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(THIEF)), (vec![1, 2], vec![3, 4]));
+    assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(THIEF)), (vec![], vec![4]));
     let lost = fleet.losing(|fleet| fleet.undo(import));
     assert!(fleet.merge(&lost).contains(&"import-undone?".to_owned()));
-    assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(THIEF)), (vec![1], vec![]));
+    assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(THIEF)), (vec![], vec![]));
     fleet.undo(import);
     assert_eq!((fleet.merge(&lost), fleet.state_of(2)), (vec![], KeyState::Withdrawn));
 }
@@ -406,6 +411,7 @@ fn a_backup_from_the_middle_of_an_undo_lacks_its_end() {
     assert!(fleet.merge(&lost).contains(&"import-undone?".to_owned()));
     assert!(fleet.secrets_for(THIEF).is_empty());
     fleet.undo(import);
+    fleet.file(&[line("PC-1", 1, Some(ADA))]);
     assert_eq!((fleet.merge(&lost), fleet.secrets_for(ADA)), (vec![], vec![1]));
 
     // The cluster's own undo is no news, even after the import was run again.

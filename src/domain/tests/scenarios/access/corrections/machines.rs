@@ -14,7 +14,7 @@ fn rename(machine: &str, to: &str) -> Correction {
 fn adas_laptop() -> (Fleet, Caller) {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
     fleet.escrow(&laptop, 1, None);
-    fleet.report(&laptop, &[ADA], &[1]);
+    fleet.sign_ins(&laptop, &[ADA], &[1]);
     (fleet, laptop)
 }
 
@@ -34,7 +34,7 @@ fn a_renamed_machine_keeps_its_users_its_device_and_its_need_for_approval() {
     assert_eq!(fleet.keys(), ["Desk-7 1=1 retired", "Desk-7 2=2 active", "TAKEN 9=9 active"]);
     assert!(fleet.needs_approval(2) && fleet.secrets_for(ADA) == [1, 2]);
     fleet.change("Desk-7", MachineChange::Release);
-    fleet.escrow(&named("PC-1"), 3, Some(BEN));
+    fleet.escrow_for(&named("PC-1"), 3, BEN);
     assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(BEN)), (vec![1, 2], vec![3]));
     fleet.correct(rename("Desk-7", "DESK-7"));
     assert_eq!(fleet.counted(), ["DESK-7", "PC-1", "TAKEN"]);
@@ -43,18 +43,18 @@ fn a_renamed_machine_keeps_its_users_its_device_and_its_need_for_approval() {
 #[test]
 fn a_merge_that_stops_halfway_gives_nobody_a_withheld_key_and_goes_on() {
     let (mut fleet, _) = adas_laptop();
-    fleet.escrow(&named("PC-2"), 500, Some(BEN));
+    fleet.escrow_for(&named("PC-2"), 500, BEN);
     let stranger = self_named("PC-1", 1);
     (2..=REFILED_PER_ENTRY_MAX as u128 + 5).for_each(|key| fleet.escrow(&stranger, key, None));
     let merge = Correction::Merge { machine: id("PC-1"), into: id("PC-2") };
     let command = fleet.command(&officer("olga"), Action::Correct(merge.clone()));
     assert_eq!(apply(&mut fleet.replica.state, LogPosition::default(), &command).unwrap(), Reply::Unfinished);
-    assert_eq!((fleet.counted().len(), fleet.secrets_for(BEN)), (2, vec![1, 500]));
+    assert_eq!((fleet.counted().len(), fleet.secrets_for(BEN)), (2, vec![500]));
     fleet.set_policy(r#"{"approval": {"machines": ["PC-1"]}}"#);
     assert!(fleet.needs_approval(1));
     fleet.set_policy("{}");
     fleet.correct(merge);
-    assert_eq!((fleet.counted(), fleet.secrets_for(ADA)), (vec!["PC-2".to_owned()], vec![1, 500]));
+    assert_eq!((fleet.counted(), fleet.secrets_for(ADA)), (vec!["PC-2".to_owned()], vec![1]));
     assert_eq!(fleet.all_keys().len(), REFILED_PER_ENTRY_MAX + 6);
 }
 
@@ -96,16 +96,18 @@ fn a_retired_machine_leaves_the_figures_and_comes_back_with_its_device() {
     assert_eq!((fleet.counted(), fleet.keys()), (vec![], vec!["PC-1 1=1 active".to_owned()]));
     assert!([ADA, BEN, THIEF].iter().all(|name| fleet.secrets_for(name).is_empty()));
     assert!(!fleet.access("PC-1").life.was_retired(before));
-    fleet.report(&laptop, &[ADA], &[1]);
+    fleet.sign_ins(&laptop, &[ADA], &[1]);
     assert_eq!((fleet.counted().len(), fleet.secrets_for(ADA), fleet.secrets_for(BEN)), (1, vec![1], vec![]));
 }
 
 #[test]
-fn a_retirement_by_mistake_is_taken_back_with_the_users() {
-    let (mut fleet, _) = adas_laptop();
+fn a_retirement_by_mistake_is_taken_back_and_the_user_must_sign_in_again() {
+    let (mut fleet, laptop) = adas_laptop();
     fleet.retire("PC-1");
     fleet.correct(Correction::Reactivate { machine: id("PC-1") });
-    assert_eq!((fleet.counted().len(), fleet.secrets_for(ADA)), (1, vec![1]));
+    assert_eq!((fleet.counted().len(), fleet.secrets_for(ADA)), (1, vec![]));
+    fleet.sign_ins(&laptop, &[ADA], &[1]);
+    assert_eq!(fleet.secrets_for(ADA), [1]);
 }
 
 #[test]

@@ -73,6 +73,12 @@ impl Fleet {
         self.try_to(by, Action::Escrow(self.offer(by.machine(), id, secret, owner)))
     }
 
+    /// The same on as many days as a tie needs. Returns the last reply.
+    fn send_for(&mut self, by: &Caller, id: u128, secret: u128, owner: &str) -> Reply {
+        self.on_enough_days(|fleet| _ = fleet.send(by, id, secret, Some(owner)));
+        self.send(by, id, secret, Some(owner))
+    }
+
     /// Imports a file as the command line does, and returns its id with the answers.
     fn file(&mut self, lines: &[Line]) -> (RequestId, Vec<EscrowAnswer>) {
         let import = RequestId(Uuid::from_u128(u128::from(self.replica.index) << 96));

@@ -1,5 +1,5 @@
-//! After any wrong imports and their corrections, the keys and rights are those that the right import alone gives. No
-//! secret is gone without a purge, and a purged one does not return from an old disk.
+//! After any wrong imports and their corrections, the keys are those that the right import alone gives, and nobody
+//! gets another person's. No secret is gone without a purge, and a purged one does not return from an old disk.
 
 use std::collections::BTreeSet;
 
@@ -35,11 +35,22 @@ fn wrong_file() -> impl Strategy<Value = Vec<Line>> {
 }
 
 impl Fleet {
-    /// The keys in use, and the secrets of each person.
-    fn outcome(&self) -> (Vec<String>, [Vec<u128>; 3]) {
+    fn keys_in_use(&self) -> Vec<String> {
         let mut keys = self.keys();
         keys.retain(|key| !key.ends_with("withdrawn"));
-        (keys, PEOPLE.map(|name| self.secrets_for(name)))
+        keys
+    }
+
+    /// The secrets that somebody gets although `right` does not name them with it.
+    fn wrongly_given(&self, right: &[Line]) -> Vec<(&str, u128)> {
+        let given = PEOPLE
+            .into_iter()
+            .flat_map(|name| self.secrets_for(name).into_iter().map(move |secret| (name, secret)));
+        given
+            .filter(|(name, secret)| {
+                !right.iter().any(|line| line.user == Some(name) && line.secret == *secret)
+            })
+            .collect()
     }
 
     fn secrets(&self) -> BTreeSet<u128> {
@@ -99,7 +110,7 @@ proptest! {
             fleet.file(&right);
         }
         fleet.salvage_all(&old_disks);
-        prop_assert_eq!(fleet.outcome(), alone(&right).outcome());
+        prop_assert_eq!((fleet.keys_in_use(), fleet.wrongly_given(&right)), (alone(&right).keys_in_use(), vec![]));
         prop_assert_eq!((fleet.secrets(), fleet.counted()), (secrets, alone(&right).counted()));
 
         MACHINES.iter().filter(|name| lookup::machine(&fleet.replica.state, &id(name)).unwrap().is_some())
@@ -126,6 +137,6 @@ proptest! {
         }) {
             fleet.withdraw(extra.id);
         }
-        prop_assert_eq!(fleet.outcome(), alone(&right).outcome());
+        prop_assert_eq!((fleet.keys_in_use(), fleet.wrongly_given(&right)), (alone(&right).keys_in_use(), vec![]));
     }
 }

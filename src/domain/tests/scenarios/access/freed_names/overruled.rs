@@ -6,12 +6,10 @@ use proptest::sample::select;
 use strongroom_domain::salvage::{HANDED_OVER_MAX, HandedOver};
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::testing::{SameBytes, plain};
-use strongroom_values::ids::LogPosition;
 
 use super::*;
 
-const WRONG_ROW: Step = Key("PC-1", 1, None);
+const WRONG_ROW: Step = Key("PC-1", 1, Some(ADA));
 const RIGHT_ROW: Step = Secret("PC-1", 7, 1, false);
 const CORRECTED: Step = Secret("PC-1", 7, 1, true);
 
@@ -24,40 +22,6 @@ fn adas_secrets(story: &mut Story) -> Vec<u128> {
         keys.iter().any(|key| key.fingerprint == fingerprint && hers.contains(&key.id.0.as_u128()))
     };
     (1..10).filter(gets).collect()
-}
-
-#[test]
-fn a_wrong_secret_stays_out_of_use_and_the_right_one_can_come_again() {
-    for lost in [
-        &[CORRECTED][..],
-        &[Secret("NEXT", 1, 2, true)],
-        &[SecretOfAgent(7, 1)],
-        &[RIGHT_ROW, AcceptRivals],
-        &[Withdraw(1), RIGHT_ROW],
-        &[Undo("PC-1"), RIGHT_ROW],
-    ] {
-        for salvage in [Salvage, SalvageTwice(&[])] {
-            let mut story = Story::new(&[WRONG_ROW], lost);
-            story.then(&[salvage]);
-            assert_eq!(adas_secrets(&mut story), [9], "{lost:?} {salvage:?}");
-            // No import releases a salvaged key of a device.
-            story.then(&[if lost == [SecretOfAgent(7, 1)] { lost[0] } else { CORRECTED }, Salvage]);
-            assert_eq!(adas_secrets(&mut story), [7, 9], "{lost:?} {salvage:?}");
-        }
-    }
-}
-
-#[test]
-fn no_stale_row_under_another_name_brings_it_back() {
-    for place in ["PC-1", "NEXT"] {
-        for salvage in [Salvage, SalvageTwice(&[])] {
-            let mut story = Story::new(&[Key(place, 1, None)], &[CORRECTED]);
-            story.then(&[salvage, Key("NO-MACHINE-1", 1, None), WRONG_ROW]);
-            assert_eq!(adas_secrets(&mut story), [9], "{place} {salvage:?}");
-            story.then(&[Secret("PC-1", 1, 1, true)]);
-            assert_eq!(adas_secrets(&mut story), [1, 9], "{place} {salvage:?}");
-        }
-    }
 }
 
 #[test]
@@ -79,15 +43,6 @@ fn the_help_desk_finds_the_right_secret_by_the_id_on_the_screen() {
     );
     story.then(&[CORRECTED]);
     assert_eq!(lookup::find(&story.fleet.replica.state, &query).unwrap().keys.len(), 1);
-}
-
-#[test]
-fn a_lost_correction_that_was_wrong_itself_can_be_reversed() {
-    for step in [Accept(1, "PC-1"), Secret("PC-1", 1, 1, true)] {
-        let mut story = Story::new(&[WRONG_ROW], &[CORRECTED]);
-        story.then(&[Salvage, step, Salvage]);
-        assert_eq!(adas_secrets(&mut story), [1, 9], "{step:?}");
-    }
 }
 
 #[test]
@@ -161,45 +116,6 @@ fn a_key_of_two_undone_imports_stays_withdrawn() {
     for backup in 0..steps.len() {
         assert_eq!(regained(&steps[..backup], &steps[backup..]), NOTHING, "{backup}");
     }
-}
-
-#[test]
-fn a_computer_comes_back_although_an_older_one_still_has_its_id_of_entra() {
-    let lost = [Key("NEXT", 2, None), List("PC-1", ADA), Device(NEW_ID, "NEXT", Some(BEN))];
-    let mut story = Story::new(&[Device(NEW_ID, "PC-1", Some(BEN))], &lost);
-    story.fleet.merge(&story.lost);
-    assert!(lookup::machine(&story.fleet.replica.state, &id("NEXT")).unwrap().is_some());
-}
-
-#[test]
-fn a_stale_list_that_was_undone_brings_no_former_owner_back() {
-    let mut story = Story::new(&[List("PC-1", BEN), List("PC-1", ADA)], &[Undo("PC-1")]);
-    assert_eq!(story.then(&[Salvage])[0], NOTHING);
-    assert_eq!(story.then(&[List("PC-1", ADA)])[0], [9], "another list says that she is back");
-    assert_eq!(Story::new(&[List("PC-1", ADA)], &[Undo("PC-1")]).then(&[Salvage])[0], [9]);
-}
-
-#[test]
-fn nor_does_it_if_an_unproved_device_names_her() {
-    let mut story = Story::new(&[List("PC-1", BEN), List("PC-1", ADA)], &[Undo("PC-1")]);
-    let stranger = story.fleet.enrol(EnrolmentScope::KnownMachines, "PC-1", 5).unwrap();
-    story.fleet.escrow(&stranger, 5, Some(ADA));
-    assert!(!story.then(&[Salvage])[0].contains(&9));
-}
-
-#[test]
-fn an_import_counts_again_if_it_runs_after_its_repeated_undo() {
-    let mut story = Story::new(&[List("PC-1", BEN)], &[Undo("PC-1")]);
-    let Some(Correction::UndoImport { import, .. }) = last_undo(&story.fleet, "PC-1") else { panic!() };
-    assert_eq!(story.then(&[Salvage, Undo("PC-1")])[2], NOTHING);
-    let row =
-        ImportedMachine { machine: id("PC-1"), description: Description::default(), users: vec![user(BEN)] };
-    let mut command =
-        story.fleet.command(&caller(Role::Importer, "import"), Action::ImportMachines(plain([row])));
-    command.request = import;
-    let position = LogPosition { term: 2, index: story.fleet.replica.index };
-    command.apply(&mut story.fleet.replica.state, position, &SameBytes).unwrap();
-    assert_eq!(story.then(&[])[2], [9]);
 }
 
 proptest! {

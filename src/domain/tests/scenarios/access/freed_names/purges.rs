@@ -51,9 +51,9 @@ fn a_key_that_was_moved_away_in_a_lost_history_outlasts_its_old_record() {
 
 #[test]
 fn so_do_those_of_a_computer_whose_rename_or_reactivation_was_lost() {
-    for lost in [Rename("OLD"), Reactivate("PC-1")] {
-        let mut story = Story::new(&[Retire("PC-1")], &[lost]);
-        assert_eq!(story.keeps(&[SalvageTwice(&[]), Purge("PC-1"), Salvage, Purge("PC-1")]), [9], "{lost:?}");
+    for (saved, lost) in [(&[][..], Rename("OLD")), (&[Retire("PC-1")], Reactivate("PC-1"))] {
+        let mut story = Story::new(saved, &[lost]);
+        assert_eq!(story.keeps(&[&[SalvageTwice(&[])], PURGE, &[Salvage], PURGE].concat()), [9], "{lost:?}");
         assert_eq!(story.keeps(&[Withdraw(9), Purge("PC-1")]), NOTHING, "{lost:?}");
     }
 }

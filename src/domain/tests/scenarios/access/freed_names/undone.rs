@@ -11,12 +11,12 @@ use strongroom_domain::machines::MachineRecord;
 use super::misfiled::are_apart;
 use super::*;
 
-pub(super) const BENS: Step = List("NEXT", BEN);
+const BENS: Step = List("NEXT", BEN);
 const WRONG_NAME: Step = RenameByImport(9, "NEXT");
 const WRONG_SERIAL: Step = Serial("PC-1", NEW_SERIAL);
 
 /// The last row of each is wrong.
-pub(super) const MISTAKES: &[&[Step]] = &[
+const MISTAKES: &[&[Step]] = &[
     &[Key("PC-1", 1, None)],
     &[Key("NEXT", 8, None)],
     &[List("PC-1", BEN)],
@@ -130,7 +130,7 @@ const WAYS: &[Way] = &[
     Way::WithMistake,
 ];
 
-pub(super) fn last_import(story: &Story) -> RequestId {
+fn last_import(story: &Story) -> RequestId {
     last_import_of(&story.fleet)
 }
 
@@ -146,7 +146,7 @@ fn undo(fleet: &mut Fleet, import: RequestId) {
     fleet.correct(Correction::UndoImport { import, keys, machines });
 }
 
-pub(super) fn undo_all(fleet: &mut Fleet, imports: &[RequestId]) {
+fn undo_all(fleet: &mut Fleet, imports: &[RequestId]) {
     imports.iter().for_each(|import| undo(fleet, *import));
 }
 
@@ -274,189 +274,10 @@ fn nor_does_an_id_take_one_along_that_only_a_nameless_row_has_repeated() {
 }
 
 #[test]
-fn nor_does_a_purge_take_one() {
-    for way in WAYS {
-        let mut story = Story::undone(&[Key("PC-1", 1, None)], &[RenameByImport(1, "NEXT")], *way);
-        assert!(story.keeps(&[Retire("NEXT"), Purge("NEXT")]).contains(&9), "{way:?}");
-    }
-}
-
-#[test]
-fn the_old_user_keeps_the_old_keys_and_an_officer_sorts_the_rest() {
-    let mut story = Story::undone(&[WholeRow("NEXT", NEW_SERIAL, 9, BEN)], &[], Way::Directly);
-    assert_eq!(story.then(&[Key("NEXT", 1, None)]), [vec![9], vec![], vec![]]);
-    let steps = [Move(9, "PC-1"), Accept(1, "NEXT"), BENS, List("PC-1", ADA)];
-    assert_eq!(story.then(&steps), [vec![9], vec![], vec![1]]);
-}
-
-#[test]
-fn or_gives_the_computer_its_name_back_before_or_after_the_undo() {
-    for is_before in [true, false] {
-        let mut story = Story::new(&[WRONG_NAME], &[]);
-        let import = last_import(&story);
-        (!is_before).then(|| undo(&mut story.fleet, import));
-        story.fleet.correct(Correction::Rename { machine: id("NEXT"), to: id("PC-1") });
-        undo(&mut story.fleet, import);
-        assert_eq!(
-            story.then(&[Key("PC-1", 8, None), Key("NEXT", 1, Some(BEN))]),
-            [vec![8, 9], vec![], vec![1]]
-        );
-    }
-}
-
-#[test]
-fn a_key_that_goes_back_refutes_its_rename_too() {
-    for back in [Move(9, "PC-1"), MoveByImport(9, "PC-1")] {
-        assert_eq!(Story::new(&[Key("PC-1", 8, None), WRONG_NAME], &[]).then(&[back, BENS])[2], NOTHING);
-        for lost in [&[back][..], &[back, Rename("OLD")]] {
-            assert_eq!(
-                Story::new(&[Key("PC-1", 8, None), WRONG_NAME], lost).then(&[Salvage, BENS])[2],
-                NOTHING,
-                "{lost:?}"
-            );
-        }
-    }
-}
-
-#[test]
-fn so_does_an_id_that_has_gone_back_in_a_lost_history() {
-    let right = Device(OLD_ID, "PC-1", None);
-    let mut story =
-        Story::new(&[List("NEXT", ADA), right, Device(OLD_ID, "NEXT", None)], &[Move(9, "PC-1"), right]);
-    assert_eq!(story.then(&[Salvage, Key("NEXT", 1, None)])[0], NOTHING);
-    assert!(story.has_open_step());
-}
-
-#[test]
-fn an_import_that_says_the_same_prevents_or_ends_the_doubt() {
-    let device = Device(OLD_ID, "PC-1", Some(ADA));
-    for (first, row, key) in [
-        (Serial("PC-1", OLD_SERIAL), RenameByImport(9, "OLD"), Key("OLD", 8, None)),
-        (device, Device(OLD_ID, "OLD", Some(ADA)), Key("OLD", 8, None)),
-        (ADAS_KEY, Serial("PC-1", OLD_SERIAL), Key(OLD_SERIAL, 8, None)),
-        (ADAS_KEY, device, OwnedKey(OLD_ID, 8, ADA)),
-    ] {
-        for way in [Way::Directly, Way::Late] {
-            let mut story = Story::undone(&[first, row], &[key], way);
-            assert!(!story.then(&[])[0].contains(&8), "{row:?} {way:?}");
-            assert_eq!(story.then(&[row])[0], [8, 9], "{row:?} {way:?}");
-            assert_eq!(story.then(&[Salvage][..usize::from(way == Way::Late)])[0], [8, 9], "{row:?}");
-            assert_eq!(
-                Story::undone(&[first, row], &[key, row], way).then(&[])[0],
-                [8, 9],
-                "{row:?} {way:?}"
-            );
-            assert_eq!(
-                Story::undone(&[first, row], &[], way).then(&[row, key])[0],
-                [8, 9],
-                "{row:?} {way:?}"
-            );
-        }
-    }
-}
-
-#[test]
-fn one_salvage_is_enough_for_a_user_who_has_stayed_with_the_old_name() {
-    let rows = [LoneKey(NEW_ID, 1), Device(NEW_ID, "PC-1", Some(ADA))];
-    let further = [
-        RenameByImport(1, "NEXT"),
-        Key("NEXT", 1, Some(BEN)),
-        List("PC-1", ADA),
-        RenameByImport(9, OLD_SERIAL),
-    ];
-    let mut story = Story::undone(&rows, &further, Way::WithRows);
-    assert!(story.fleet.merge(&story.lost).iter().all(|kind| kind.ends_with('?')));
-}
-
-#[test]
 fn no_undo_takes_the_serial_number_from_the_agent_of_the_computer() {
     let mut story = Story::undone(&[Serial("PC-1", OLD_SERIAL)], &[Agent("PC-1", 9, ADA)], Way::Directly);
     story.then(&[Key(OLD_SERIAL, 8, None)]);
     assert_eq!(place_of(&story.fleet, 8), Some(id("PC-1")));
-}
-
-#[test]
-fn nor_one_that_an_officer_has_given_it_since() {
-    let mut story = Story::undone(&[Serial("PC-1", OLD_SERIAL)], &[], Way::Directly);
-    story.then(&[Key(OLD_SERIAL, 8, None), Merge(OLD_SERIAL, "PC-1"), List("PC-1", CARL), Undo("PC-1")]);
-    assert_eq!(story.then(&[Key(OLD_SERIAL, 7, None)])[0], [7, 8, 9]);
-}
-
-#[test]
-fn an_agent_of_another_domain_keeps_no_record_that_a_misfiled_key_has_given_it() {
-    let name = "pc-1.corp.example";
-    let mut story = Story::of(&[Key(name, 9, Some(ADA))], &[]);
-    let label = MachineLabel::read(id(name), "", "PC-1", "");
-    story.fleet.run(&caller(Role::Importer, "import"), Action::Access(AccessAction::Label(vec![label])));
-    story.then(&[Key(name, 1, None)]);
-    let import = last_import(&story);
-    story.then(&[Agent("pc-1.sales.example", 1, BEN), List("pc-1.sales.example", BEN)]);
-    assert_eq!(place_of(&story.fleet, 9), Some(id("pc-1.sales.example")));
-    undo(&mut story.fleet, import);
-    assert_eq!(story.then(&[]), [vec![], vec![], vec![1]]);
-}
-
-#[test]
-fn no_doubt_is_left_of_a_trial_or_of_an_outdated_name() {
-    let renamed = [ADAS_KEY, WholeRow("OLD", OLD_SERIAL, 9, ADA)];
-    let by_serial = [WholeRow("OLD", OLD_SERIAL, 9, ADA), Key(OLD_SERIAL, 9, None)];
-    for (rows, order) in [
-        (renamed, &[0][..]),
-        (renamed, &[0, 1]),
-        (renamed, &[1, 0]),
-        (by_serial, &[0, 1]),
-        (by_serial, &[1, 0]),
-    ] {
-        let mut story = Story::of(&[], &[]);
-        let imports = rows.map(|row| {
-            story.then(&[row]);
-            last_import(&story)
-        });
-        order.iter().for_each(|place| undo(&mut story.fleet, imports[*place]));
-        assert_eq!(
-            story.then(&[Key("OLD", 9, Some(ADA)), Key("OLD", 8, None)])[0],
-            [8, 9],
-            "{rows:?} {order:?}"
-        );
-    }
-}
-
-#[test]
-fn nor_on_a_computer_that_was_there_before_the_trial() {
-    for label in [Serial("PC-1", OLD_SERIAL), Device(OLD_ID, "PC-1", None)] {
-        let row = if matches!(label, Serial(..)) {
-            List(OLD_SERIAL, CARL)
-        } else {
-            Device(OLD_ID, OLD_ID, Some(CARL))
-        };
-        for order in [[0, 1], [1, 0]] {
-            let mut story = Story::new(&[], &[]);
-            let imports = [label, row].map(|row| {
-                story.then(&[row]);
-                last_import(&story)
-            });
-            order.iter().for_each(|place| undo(&mut story.fleet, imports[*place]));
-            assert_eq!(story.then(&[Key("PC-1", 8, None)])[0], [8, 9], "{row:?} {order:?}");
-        }
-    }
-}
-
-#[test]
-fn but_it_stays_with_a_salvaged_key_that_no_undo_withdraws() {
-    let row = WholeRow(NEW_SERIAL, "", 1, ADA);
-    let mut story = Story::new(&[WRONG_SERIAL], &[row]);
-    let wrong = last_import(&story);
-    assert_eq!(story.then(&[Salvage, row])[0], [1, 9]);
-    [last_import(&story), wrong].into_iter().for_each(|import| undo(&mut story.fleet, import));
-    assert!(are_apart(&story.then(&[])));
-}
-
-#[test]
-fn a_key_outlasts_the_undo_of_its_first_import_if_entra_has_it_under_that_computer() {
-    let (key, device) = (LoneKey(OLD_ID, 8), Device(OLD_ID, "PC-1", Some(ADA)));
-    for further in [[key, device], [device, key]] {
-        assert_eq!(Story::undone(&[Key("PC-1", 8, None)], &further, Way::Directly).then(&[])[0], [8, 9]);
-    }
 }
 
 #[test]

@@ -5,35 +5,14 @@ use super::*;
 #[test]
 fn a_joiner_with_the_name_of_a_leaver_inherits_nothing() {
     let (mut fleet, mut pc) = adas_pc();
-    fleet.import_users(PC, &[ADA]);
+
     fleet.replace_key(&mut pc, 2);
     let joiner = "S-1-5-21-1-2-3-4711";
     assert!(fleet.signs_in("joiner", &[ADA, joiner]));
     assert_eq!((fleet.gets(ADA), fleet.why(ADA, 2)), (vec![], Reason::OtherAccount));
     fleet.wait(1);
-    fleet.round(&pc, &[joiner, ADA]);
+    fleet.on_enough_days(|fleet| fleet.round(&pc, &[joiner, ADA]));
     assert_eq!(fleet.gets(ADA), [2]);
-}
-
-#[test]
-fn a_late_release_spares_a_successor_and_no_earlier_namesake() {
-    let joiner = "S-1-5-21-1-2-3-4711";
-    for is_later in [true, false] {
-        let mut fleet = Fleet::new();
-        let pc = fleet.install(1);
-        fleet.escrow(&named("PC-2"), 2, Some(ADA));
-        for is_her_turn in [is_later, !is_later] {
-            fleet.wait(1);
-            if is_her_turn {
-                assert!(fleet.signs_in("ada", &[ADA, &sid(ADA)]));
-            } else {
-                fleet.round(&pc, &[joiner, ADA]);
-            }
-        }
-        assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
-        assert!(fleet.signs_in("joiner", &[ADA, joiner]));
-        assert_eq!(fleet.gets(ADA), Vec::from_iter(is_later.then_some(1)));
-    }
 }
 
 #[test]
@@ -47,7 +26,7 @@ fn a_sid_of_another_domain_decides_nothing() {
 fn a_person_appears_once_and_is_found_and_ended_under_every_name() {
     let mut fleet = Fleet::new();
     let (pc, names) = (fleet.install(1), ["S-1-12-1-1-2-3-4", "ada.l@corp.example", r"AzureAD\AdaL"]);
-    fleet.round(&pc, &names);
+    fleet.on_enough_days(|fleet| fleet.round(&pc, &names));
     assert_eq!(
         (fleet.people(), names.map(|name| fleet.gets(name))),
         (vec!["AdaL".to_owned()], [[1]; 3].map(Vec::from))
@@ -63,6 +42,6 @@ fn a_renamed_user_appears_once_and_leaves_nothing_to_her_former_name() {
     fleet.round(&pc, &[&sid(ADA), BEN]);
     assert_eq!(
         (fleet.people(), fleet.gets(ADA), fleet.why(BEN, 1)),
-        (vec!["ben".to_owned()], vec![], Reason::MainUser)
+        (vec!["ben".to_owned()], vec![], Reason::SignedIn)
     );
 }

@@ -11,7 +11,7 @@ fn a_new_mainboard_changes_nothing() {
         let agent = fleet.enrol(scope, PC, 1).unwrap();
         let pc = fleet.first_round(Pc { agent, name: "pc-1", key: 1, data: None });
         fleet.label(&pc.agent, PC, "", "SN-1");
-        fleet.works(&pc, ADA, 2);
+        fleet.works(&pc, ADA, 3);
         fleet.change(PC, MachineChange::AddUser(user(BEN)));
         fleet.label(&pc.agent, PC, "", "SN-2");
         fleet.round(&pc, &[]);
@@ -21,7 +21,7 @@ fn a_new_mainboard_changes_nothing() {
 }
 
 #[test]
-fn a_locked_data_drive_stays_with_those_who_used_it() {
+fn a_locked_data_drive_goes_to_no_later_user() {
     let scopes = [EnrolmentScope::KnownMachines, EnrolmentScope::Machine(id(PC))];
     for scope in scopes {
         let mut fleet = Fleet::new();
@@ -29,36 +29,20 @@ fn a_locked_data_drive_stays_with_those_who_used_it() {
         fleet.works(&old, ADA, 5);
         let new = Pc { agent: fleet.enrol(scope, PC, 2).unwrap(), key: 2, data: Some((5, true)), ..old };
         fleet.works(&new, BEN, 40);
+        fleet.accept(&new);
         fleet.import_users(PC, &[THIEF]);
-        fleet.change(PC, MachineChange::AddUser(user(TECH)));
-        assert_eq!([BEN, THIEF, TECH].map(|name| fleet.why(name, 5)), [Reason::Locked; 3]);
-        assert_eq!((fleet.keys_for(ADA, [2, 5]), fleet.state_of(5)), (vec![5], KeyState::Active));
-    }
-}
-
-#[test]
-fn a_data_drive_that_is_opened_again_goes_to_its_users_with_its_next_key() {
-    let mut fleet = Fleet::new();
-    let old = Pc { data: Some((5, false)), ..fleet.install(1) };
-    fleet.works(&old, ADA, 5);
-    fleet.works(&old, BEN, 1);
-    let mut new = Pc { data: Some((5, true)), ..fleet.install(2) };
-    fleet.works(&new, TECH, 1);
-    fleet.run(&caller(Role::SelfService, "CORP/ben"), reveal(5));
-    for key in [5, 6] {
-        new.data = Some((key, false));
         fleet.works(&new, BEN, 1);
+        fleet.change(PC, MachineChange::AddUser(user(TECH)));
+        assert_eq!([BEN, THIEF, TECH].map(|name| fleet.keys_for(name, [5])), [NOTHING; 3]);
+        assert_eq!((fleet.keys_for(ADA, [2]), fleet.state_of(5)), (vec![], KeyState::Active));
     }
-    assert_eq!([ADA, BEN, TECH].map(|name| fleet.keys_for(name, [2, 6])), [vec![6], vec![2, 6], vec![2]]);
-    fleet.works(&new, BEN, 31);
-    assert_eq!(fleet.gets(ADA), NOTHING);
 }
 
 #[test]
 fn a_new_key_pair_on_the_same_disk_keeps_its_users() {
     let (mut fleet, old) = adas_pc();
     let mut new = Pc { agent: fleet.enrol(EnrolmentScope::KnownMachines, PC, 2).unwrap(), ..old };
-    fleet.works(&new, TECH, 1);
+    fleet.works(&new, ADA, 1);
     fleet.replace_key(&mut new, 2);
     fleet.wait(40);
     fleet.round(&new, &[]);
@@ -83,7 +67,7 @@ fn a_merge_with_a_reinstalled_pc_gives_the_former_owner_no_key_of_it() {
         let (mut fleet, _) = adas_pc();
         fleet.import_users(PC, &[ADA]);
         let agent = fleet.enrol(EnrolmentScope::KnownMachines, NEW, 2).unwrap();
-        fleet.works(&Pc { agent, name: "pc-2", key: 2, data: None }, BEN, 1);
+        fleet.works(&Pc { agent, name: "pc-2", key: 2, data: None }, BEN, 3);
         fleet.correct(Correction::Merge { machine: id(machine), into: id(into) });
         assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2]));
     }
@@ -93,9 +77,9 @@ fn a_merge_with_a_reinstalled_pc_gives_the_former_owner_no_key_of_it() {
 fn the_old_system_disk_as_a_data_drive_gives_its_users_no_key_of_the_new_one() {
     let (mut fleet, _) = adas_pc();
     let mut new = Pc { data: Some((1, false)), ..fleet.install(2) };
-    fleet.works(&new, BEN, 1);
+    fleet.works(&new, BEN, 3);
     fleet.replace_key(&mut new, 3);
-    assert_eq!(fleet.gets(ADA), [1]);
+    assert_eq!((fleet.keys_for(ADA, [2, 3]), fleet.keys_for(BEN, [3])), (vec![], vec![3]));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::*;
 fn a_pc_that_is_reinstalled_with_the_rollout_key_stores_its_key_for_its_own_users() {
     let (mut fleet, _) = adas_pc();
     let new = fleet.install(2);
-    fleet.works(&new, BEN, 1);
+    fleet.works(&new, BEN, 3);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2]));
     assert_eq!(fleet.verdict(), (Status::Compliant, vec!["key-not-proved"]));
     fleet.works(&new, BEN, 31);
@@ -28,7 +28,7 @@ fn a_reinstallation_with_a_computer_certificate_needs_no_officer() {
     fleet.works(&new, BEN, 10);
     assert_eq!(
         (fleet.verdict(), fleet.gets(ADA), fleet.gets(BEN)),
-        ((Status::Compliant, vec![]), vec![1], vec![2])
+        ((Status::Compliant, vec![]), vec![], vec![2])
     );
     fleet.works(&new, BEN, 21);
     assert_eq!(fleet.people(), ["ben"]);

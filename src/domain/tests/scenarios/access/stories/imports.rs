@@ -2,6 +2,7 @@
 
 use strongroom_domain::command::correction::Correction;
 use strongroom_values::deposit::RowNotes;
+use strongroom_values::refusal::Refusal;
 
 use super::*;
 
@@ -23,9 +24,11 @@ fn a_renamed_pc_stays_one_machine_and_outlasts_the_reuse_of_its_name() {
     fleet.works(&second, BEN, 45);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.state_of(1)), (vec![1], vec![2], KeyState::Active));
     fleet.replace_key(&mut first, 3);
-    fleet.change("lt-5", MachineChange::AddUser(user(TECH)));
-    fleet.change(PC, MachineChange::AddUser(user(THIEF)));
-    assert_eq!([ADA, BEN, TECH, THIEF].map(|name| fleet.gets(name)), [vec![1, 3], vec![2], vec![3], vec![2]]);
+
+    // Nothing tells which of the two computers the officer means.
+    let reply = fleet.try_as_officer(AccessAction::Change(id(PC), MachineChange::AddUser(user(THIEF))));
+    assert!(matches!(reply, Reply::Refused(Refusal::Conflict(_))), "{reply:?}");
+    assert_eq!([ADA, BEN, THIEF].map(|name| fleet.gets(name)), [vec![1, 3], vec![2], vec![]]);
     assert_eq!(fleet.verdict(), (Status::Compliant, vec![]));
 }
 
@@ -39,10 +42,10 @@ fn an_inventory_that_knows_the_new_name_first_is_joined_at_its_next_run() {
     assert_eq!(fleet.label(&importer, "lt-5.corp.example", "", "SN-1"), PC);
     assert_eq!(fleet.replica.state.count(strongroom_domain::state::Table::Machine), 1);
     let agent = fleet.enrol_with_certificate("lt-5.corp.example", (2, fleet.now), 2).unwrap();
-    fleet.works(&Pc { agent, key: 2, ..pc }, ADA, 1);
+    fleet.works(&Pc { agent, key: 2, ..pc }, ADA, 3);
     assert_eq!(
         (fleet.gets(ADA), fleet.state_of(1)),
-        (vec![1, 2], KeyState::Retired),
+        (vec![2], KeyState::Retired),
         "reinstalled under its new name"
     );
 }
@@ -75,22 +78,6 @@ fn a_nightly_import_does_not_give_the_former_owner_the_current_key() {
 }
 
 #[test]
-fn a_stale_import_gives_no_later_installation_and_a_new_user_is_assigned() {
-    let mut fleet = Fleet::new();
-    let old = fleet.join_domain(1);
-    fleet.works(&old, ADA, 5);
-    let new = fleet.join_domain(2);
-    fleet.import_users(PC, &[ADA]);
-    assert_eq!(fleet.why(ADA, 2), Reason::OtherInstallation);
-    fleet.works(&new, TECH, 3);
-    fleet.import_users(PC, &[BEN]);
-    fleet.works(&new, TECH, 29);
-    assert_eq!(fleet.why(BEN, 2), Reason::Imported);
-    fleet.works(&new, TECH, 2);
-    assert_eq!(fleet.gets(BEN), NOTHING);
-}
-
-#[test]
 fn what_the_real_device_has_settles_the_imported_history() {
     let mut fleet = Fleet::new();
     let row = |number, days, is_disclosed| {
@@ -109,33 +96,13 @@ fn what_the_real_device_has_settles_the_imported_history() {
 }
 
 #[test]
-fn the_former_users_in_an_export_lapse_after_three_days_of_use() {
-    let mut fleet = Fleet::new();
-    fleet.import(PC, &[(1, None, None)]);
-    fleet.import_users(PC, &[BEN, ADA]);
-    let pc = fleet.install(1);
-    fleet.works(&pc, ADA, 2);
-    assert_eq!(fleet.gets(BEN), [1]);
-    fleet.works(&pc, ADA, 1);
-    fleet.import_users(PC, &[BEN, ADA]);
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![]));
-}
-
-#[test]
-fn an_import_ends_the_user_of_an_importers_single_key() {
-    let mut fleet = Fleet::new();
-    fleet.run(&caller(Role::Importer, "import"), Action::Escrow(fleet.key(PC, "", 1, Some(ADA))));
-    fleet.import_users(PC, &[BEN]);
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![1]));
-}
-
-#[test]
 fn a_rotation_that_is_ordered_before_the_rollout_needs_no_officer_after_it() {
     let mut fleet = Fleet::new();
     fleet.import(PC, &[(9, None, Some(fleet.days_ago(900))), (1, Some(ADA), None)]);
     fleet.correct(Correction::Rotate { machine: id(PC) });
     let mut pc = fleet.install(1);
     fleet.replace_key(&mut pc, 2);
+    fleet.works(&pc, ADA, 1);
     assert_eq!((fleet.verdict(), fleet.keys_for(ADA, [2])), ((Status::Compliant, vec![]), vec![2]));
     assert_eq!([9, 1].map(|key| fleet.state_of(key)), [KeyState::Retired; 2]);
 }

@@ -1,16 +1,15 @@
-//! A laptop's life, as the Windows agent tells it: reinstallations, renames, leave, loans, and imports that lag behind.
+//! A laptop's life, as the Windows agent tells it: reinstallations, renames, and imports that lag behind.
 
 mod accounts;
 mod causes;
 mod drives;
 mod enrolment;
 mod imports;
-mod main_user;
 mod officers;
 mod strangers;
+mod users;
 
-use strongroom_domain::access::Cause;
-use strongroom_domain::access::disclosure::cause_for;
+use strongroom_domain::access::disclosure::reason_for;
 use strongroom_domain::access::records::reason::Reason;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
@@ -100,13 +99,9 @@ impl Fleet {
     }
 
     fn why(&self, name: &str, key: u128) -> Reason {
-        self.cause(name, key).reason()
-    }
-
-    fn cause(&self, name: &str, key: u128) -> Cause {
         let state = &self.replica.state;
         let key = lookup::key(state, key_id(key)).unwrap().unwrap();
-        cause_for(state, &lookup::policy(state).unwrap(), &key, &user(name), self.now).unwrap()
+        reason_for(state, &key, &user(name), self.now).unwrap()
     }
 
     /// The status of the machine, and the kinds of its findings.

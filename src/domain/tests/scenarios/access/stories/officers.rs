@@ -1,4 +1,4 @@
-//! An officer's word works at once, and a removed person who gets the laptop again needs no officer.
+//! An officer's word works at once.
 //! A refusal tells the desk its true cause.
 
 use super::*;
@@ -9,23 +9,11 @@ fn the_word_of_an_officer_works_at_once_and_for_that_installation_only() {
     fleet.change(PC, MachineChange::AddUser(user(TECH)));
     let new = fleet.install(2);
     fleet.change(PC, MachineChange::AddUser(user(BEN)));
-    assert_eq!((fleet.why(BEN, 2), fleet.why(TECH, 2)), (Reason::Assigned, Reason::OtherInstallation));
+    assert_eq!((fleet.why(BEN, 2), fleet.why(TECH, 2)), (Reason::Assigned, Reason::OtherKey));
     fleet.accept(&new);
-    assert_eq!(fleet.why(TECH, 2), Reason::OtherInstallation);
+    assert_eq!(fleet.gets(TECH), NOTHING);
     fleet.change(PC, MachineChange::AddUser(user(TECH)));
     assert_eq!(fleet.why(TECH, 2), Reason::Assigned, "she says it again, and means this one");
-}
-
-#[test]
-fn a_removed_borrower_gets_the_loaner_again_after_a_week_without_her() {
-    let (mut fleet, mut pc) = adas_pc();
-    fleet.change(PC, MachineChange::RemoveUser(user(ADA)));
-    fleet.replace_key(&mut pc, 2);
-    fleet.works(&pc, ADA, 10);
-    assert_eq!(fleet.gets(ADA), NOTHING, "she has not given it back");
-    fleet.wait(42);
-    fleet.works(&pc, ADA, 1);
-    assert_eq!(fleet.gets(ADA), [2]);
 }
 
 #[test]
@@ -33,7 +21,7 @@ fn a_leaver_who_keeps_the_laptop_does_not_come_back_by_a_pause() {
     let (mut fleet, pc) = adas_pc();
     assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
     fleet.wait(42);
-    fleet.works(&pc, ADA, 1);
+    fleet.works(&pc, ADA, 3);
     assert_eq!(fleet.gets(ADA), NOTHING);
 }
 
@@ -55,23 +43,8 @@ fn the_desk_is_told_why_its_caller_gets_no_key() {
 fn a_guest_of_an_officer_does_not_end_the_only_user() {
     let mut fleet = Fleet::new();
     let pc = fleet.install(1);
-    fleet.works(&pc, ADA, 1);
+    fleet.works(&pc, ADA, 3);
     fleet.wait(40);
     fleet.change(PC, MachineChange::AddUser(user(BEN)));
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![1]));
-}
-
-#[test]
-fn an_officer_is_asked_which_computer_she_means_if_a_stranger_has_the_old_name() {
-    let (mut fleet, mut pc) = adas_pc();
-    pc.name = "lt-5";
-    fleet.round(&pc, &[]);
-    fleet.install(2);
-    let reply = fleet.try_as_officer(AccessAction::Change(id(PC), MachineChange::AddUser(user(BEN))));
-    assert!(
-        matches!(&reply, Reply::Refused(why) if why.to_string().contains("Use the name lt-5")),
-        "{reply:?}"
-    );
-    fleet.change("lt-5", MachineChange::AddUser(user(BEN)));
-    assert_eq!(fleet.gets(BEN), [1]);
 }

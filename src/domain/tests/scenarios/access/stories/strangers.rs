@@ -22,11 +22,7 @@ fn a_stranger_with_the_rollout_key_gets_nothing_locks_nobody_out_and_improves_no
         let stranger = fleet.install(number);
         fleet.works(&stranger, THIEF, 1);
     }
-    fleet.change(PC, MachineChange::AddUser(user(BEN)));
-    assert_eq!(
-        (fleet.gets(ADA), fleet.keys_for(THIEF, [1]), fleet.keys_for(BEN, [1])),
-        (vec![1], vec![], vec![1])
-    );
+    assert_eq!((fleet.gets(ADA), fleet.keys_for(THIEF, [1])), (vec![1], vec![]));
     assert_eq!((fleet.verdict().0, fleet.state_of(1)), (Status::Unknown, KeyState::Active));
     assert!(is_enrolled(&fleet.replica.state, &id(PC), &[1; 32]).unwrap());
     assert!(fleet.access(PC).devices.len() <= DEVICES_MAX);
@@ -52,10 +48,10 @@ fn a_revealed_key_does_not_make_a_second_device_the_real_one() {
     let (mut fleet, mut pc) = adas_pc();
     fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(1));
     let copy = Pc { agent: fleet.enrol(EnrolmentScope::KnownMachines, PC, 2).unwrap(), ..pc.clone() };
-    fleet.works(&copy, THIEF, 1);
+    fleet.works(&copy, THIEF, 3);
     assert!(fleet.verdict().1.contains(&"key-not-proved"));
     fleet.replace_key(&mut pc, 3);
-    assert_eq!((fleet.gets(ADA), fleet.gets(THIEF)), (vec![1, 3], vec![1]));
+    assert_eq!((fleet.gets(ADA), fleet.gets(THIEF)), (vec![1, 3], vec![]));
 }
 
 #[test]
@@ -64,11 +60,11 @@ fn whoever_saw_an_imported_key_and_calls_first_gets_no_later_key_and_is_noticed(
     fleet.import(PC, &[(1, Some(ADA), None)]);
     fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(1));
     let copy = Pc { agent: self_named(PC, 7), name: "pc-1", key: 1, data: None };
-    fleet.works(&copy, THIEF, 1);
+    fleet.works(&copy, THIEF, 3);
     fleet.run(&copy.agent, Action::Escrow(Escrow { key_id: key_id(8), ..fleet.key(PC, "", 1, None) }));
     let mut real = fleet.install(1);
     fleet.replace_key(&mut real, 2);
-    fleet.works(&real, ADA, 1);
+    fleet.works(&real, ADA, 3);
     assert_eq!([THIEF, ADA].map(|name| fleet.keys_for(name, [2])), [vec![], vec![2]]);
     assert!(fleet.verdict().1.contains(&"key-not-proved"));
 }
@@ -79,7 +75,7 @@ fn two_key_pairs_and_a_revealed_key_replace_no_device() {
     fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(1));
     fleet.escrow(&self_named(PC, 7), 1, None);
     fleet.escrow(&self_named(PC, 7), 2, None);
-    fleet.works(&Pc { agent: self_named(PC, 8), name: "pc-1", key: 2, data: None }, THIEF, 1);
+    fleet.works(&Pc { agent: self_named(PC, 8), name: "pc-1", key: 2, data: None }, THIEF, 3);
     assert_eq!((fleet.verdict().1, fleet.state_of(1)), (vec!["key-not-proved"], KeyState::Disclosed));
 }
 
@@ -110,11 +106,11 @@ fn a_repeated_import_does_not_vouch_for_the_sender_of_a_revealed_key() {
 #[test]
 fn a_stranger_who_calls_first_under_another_name_keeps_no_imported_user_out() {
     let mut fleet = Fleet::new();
-    fleet.import(PC, &[(1, None, None)]);
+    fleet.import(PC, &[(1, Some(ADA), None)]);
     let stranger = Pc { name: "other", ..fleet.install(7) };
     fleet.round(&stranger, &[]);
     fleet.install(1);
-    fleet.import_users(PC, &[ADA]);
+
     assert_eq!(fleet.gets(ADA), [1]);
 }
 
@@ -125,7 +121,7 @@ fn a_stranger_who_stores_many_keys_does_not_push_the_real_one_out() {
     let stranger = self_named(PC, 2);
     (1_000..1_050 + strongroom_domain::keys::KEYS_PER_MACHINE_MAX as u128)
         .for_each(|key| fleet.escrow(&stranger, key, None));
-    assert_eq!(fleet.why(ADA, 1), Reason::MainUser);
+    assert_eq!(fleet.why(ADA, 1), Reason::SignedIn);
 }
 
 #[test]
@@ -185,7 +181,7 @@ fn the_days_of_a_stranger_stay_in_doubt_if_a_merge_brings_a_newer_report() {
 fn a_stranger_who_has_stored_a_key_id_first_does_not_get_the_next_key_of_the_device_that_lists_it() {
     let mut fleet = Fleet::new();
     let stranger = Pc { agent: self_named(PC, 7), name: "pc-1", key: 1, data: None };
-    fleet.works(&stranger, THIEF, 1);
+    fleet.works(&stranger, THIEF, 3);
     fleet.wait(1);
     let real = Pc { agent: self_named(PC, 1), ..stranger };
     let report = |fleet: &mut Fleet| {
@@ -195,6 +191,6 @@ fn a_stranger_who_has_stored_a_key_id_first_does_not_get_the_next_key_of_the_dev
     fleet.change(PC, MachineChange::AcceptDevice(real.agent.1.device().unwrap()));
     fleet.wait(1);
     report(&mut fleet);
-    fleet.escrow(&real.agent, 2, None);
+    fleet.escrow_for(&real.agent, 2, ADA);
     assert_eq!((fleet.keys_for(THIEF, [2]), fleet.keys_for(ADA, [2])), (vec![], vec![2]));
 }

@@ -4,7 +4,7 @@ use strongroom_domain::access::credentials::invitations::Seat;
 use strongroom_domain::access::matching::sources::SourceLink;
 use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
 use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
-use strongroom_domain::access::records::listings::{DeviceFact, Listing, Tie};
+use strongroom_domain::access::records::listings::{DeviceFact, Link, Listing};
 use strongroom_domain::command::{AdmitNode, DecideExemption, RemoveNode, RequestExemption, SalvagedKey};
 use strongroom_domain::compliance::ExemptionRuling;
 use strongroom_domain::keys::sources::ImportLog;
@@ -91,7 +91,7 @@ impl Search {
             self.dice.pick(&[EndCause::Removed, EndCause::Lapsed]),
         );
         let mut assignments = self.fleet.access(machine.as_str()).assignments;
-        assignments.push(Assignment::new(name.clone(), AssignedBy::Device(None), at, at));
+        assignments.push(Assignment::new(name.clone(), AssignedBy::Device(None), at));
         let assignment = Box::new(Assignment { end: Some((at, cause)), ..self.one_of(&assignments) });
         let access = |action| Action::Access(action);
         let change = |change| access(AccessAction::Change(machine.clone(), change));
@@ -238,13 +238,10 @@ impl Search {
                         key: Some(key_id),
                         is_apart,
                     })),
-                    facts: vec![
-                        DeviceFact::Key(key_id, Uuid::nil()),
-                        DeviceFact::Listed(
-                            label.machine.clone(),
-                            Listing::new(Uuid::max(), &[], None, Tie::Own),
-                        ),
-                    ],
+                    facts: vec![DeviceFact(
+                        label.machine.clone(),
+                        Listing::new(Uuid::max(), &[], None, Link::Own),
+                    )],
                 },
             ),
             (&importer, people),
@@ -263,6 +260,7 @@ impl Search {
             (&officer, change(MachineChange::AcceptDevice(device))),
             (&officer, change(MachineChange::RejectDevice(device))),
             (&officer, change(MachineChange::Release)),
+            (&officer, access(AccessAction::ResumeTies)),
             (&officer, correct(Correction::Rename { machine: machine.clone(), to: other.clone() })),
             (&officer, correct(Correction::Merge { machine: machine.clone(), into: other.clone() })),
             (&officer, correct(Correction::MoveKey { key_id, to: other })),

@@ -1,5 +1,7 @@
 //! Eve has all staff roles, a self-service account and a copy of the profile that `setup` has left, and draws from every command. Nobody helps her.
 
+#[path = "../../../../ties/company/dice.rs"]
+mod dice;
 mod draw;
 
 use std::collections::BTreeSet;
@@ -13,9 +15,10 @@ use strongroom_domain::salvage::Change;
 use strongroom_domain::testing::{node, variants_of};
 use strongroom_values::sealed::Fingerprint;
 
+use self::dice::Dice;
 use super::not_drawn::NOT_DRAWN;
 use super::*;
-use crate::company::dice::Dice;
+
 use crate::search::{has_all_seeds, seeds};
 
 const STEPS: usize = 150;
@@ -62,9 +65,9 @@ impl Search {
             &ann(),
             correct(Correction::Lose { machine: id("LOST-1"), reason: String::new(), at: None }),
         );
-        fleet.escrow(&self_named("JO-2", 2), 6, Some(JO));
-        fleet.escrow(&named("PC-2"), 7, Some(BEN));
-        fleet.escrow(&named("EVE-1"), 8, Some(EVE));
+        fleet.escrow_for(&self_named("JO-2", 2), 6, JO);
+        fleet.escrow_for(&named("PC-2"), 7, BEN);
+        fleet.escrow_for(&named("EVE-1"), 8, EVE);
         fleet.does(&ann(), require(true));
         let secret = |number| escrow(number).fingerprint.0;
         let (guarded, secrets) = ([1, 2, 3, 4, 6].map(secret).into(), (1..=8).map(secret).collect());

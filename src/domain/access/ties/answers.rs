@@ -1,0 +1,94 @@
+//! Asks the [rule](super::answer) about a computer's assignments, with what other rows say about their people.
+
+use strongroom_values::ids::Timestamp;
+
+use super::account::Account;
+use super::answer;
+use super::suspension::Suspension;
+use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
+use crate::access::records::machine_access::MachineAccess;
+use crate::access::records::reason::Reason;
+use crate::access::records::undos::lost_undo;
+use crate::keys::KeyRecord;
+use crate::state::{Rows, StateError};
+
+impl MachineAccess {
+    /// Why `account` does or does not get `key` at the time `at`.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails; the same holds for all functions below.
+    pub fn reason(
+        &self,
+        rows: &dyn Rows,
+        account: &Account,
+        key: &KeyRecord,
+        at: Timestamp,
+    ) -> Result<Reason, StateError> {
+        let reasons = self.answers(rows, account, key, at)?.into_iter().map(|(_, reason)| reason);
+        Ok(reasons.min_by_key(|reason| reason.rank()).unwrap_or(account.without_assignment()))
+    }
+
+    /// Since when a tie has given `key` to `account`; `None` if none does.
+    pub fn tied_since(
+        &self,
+        rows: &dyn Rows,
+        account: &Account,
+        key: &KeyRecord,
+        at: Timestamp,
+    ) -> Result<Option<Timestamp>, StateError> {
+        let granting =
+            self.answers(rows, account, key, at)?.into_iter().filter(|(_, reason)| reason.gives_key());
+        Ok(granting.filter_map(|(own, _)| own.tie(key.id)).map(|tie| tie.since).min())
+    }
+
+    /// The assignments that give `key` to their users.
+    pub fn holders(
+        &self,
+        rows: &dyn Rows,
+        key: &KeyRecord,
+        at: Timestamp,
+    ) -> Result<Vec<&Assignment>, StateError> {
+        let mut holders = Vec::new();
+        for own in self.assignments.iter().filter(|own| own.holds(key.id)) {
+            let account = Account::of(rows, own)?.holding(rows, own, at)?;
+            holders.extend(self.answer(rows, own, &account, key)?.gives_key().then_some(own));
+        }
+        Ok(holders)
+    }
+
+    fn answers(
+        &self,
+        rows: &dyn Rows,
+        account: &Account,
+        key: &KeyRecord,
+        at: Timestamp,
+    ) -> Result<Vec<(&Assignment, Reason)>, StateError> {
+        let theirs = self.assignments.iter().filter(|own| account.has_name_of(own));
+        theirs.map(|own| Ok((own, self.answer(rows, own, &account.holding(rows, own, at)?, key)?))).collect()
+    }
+
+    /// The rule's [`answer`], unless `own` is an import's and one of two things has overruled that: an officer has removed the
+    /// person under another of their names, or a restore has lost the import's undo.
+    fn answer(
+        &self,
+        rows: &dyn Rows,
+        own: &Assignment,
+        account: &Account,
+        key: &KeyRecord,
+    ) -> Result<Reason, StateError> {
+        let reason = answer(own, account, key, Suspension::since(rows)?);
+        let (true, AssignedBy::Import { imports, .. }) = (reason.gives_key(), &own.source) else {
+            return Ok(reason);
+        };
+        let theirs = self.assignments.iter().filter(|other| account.is(other));
+        if let Some(at) = theirs.filter_map(Assignment::ended_by_officer).max() {
+            return Ok(Reason::Ended(EndCause::Removed, at));
+        }
+        for import in &imports.0 {
+            if let Some(at) = lost_undo(rows, *import)? {
+                return Ok(Reason::Ended(EndCause::Undone, at));
+            }
+        }
+        Ok(reason)
+    }
+}

@@ -1,0 +1,193 @@
+//! What becomes of the sign-ins of level 14. The states in `testdata/levels.lz4` are too old to have days of use.
+
+use strongroom_domain::access::Computer;
+use strongroom_domain::access::credentials::source::Credential;
+use strongroom_domain::access::disclosure::reason_for;
+use strongroom_domain::access::records::assignments::EndCause;
+use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::command::{Action, Escrow};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::StateExt as _;
+use strongroom_domain::state::features::FeatureLevelRecord;
+use strongroom_domain::state::keyed::KeyedRow as _;
+use strongroom_domain::testing::{command, escrow, identity, initialize, machine};
+use strongroom_values::ids::{DeviceId, LogPosition, Role, Timestamp, UserName};
+use strongroom_values::tally::DAY_MS;
+
+use super::levels::RawRows;
+use crate::OldEntry;
+use crate::levels::{Converted, LEVEL_OF_0_4, raise_level};
+use crate::old::access::{
+    Evidence, LostRename, OldAccount, OldAssignment, OldInstallation, OldSource, OldUsage,
+};
+
+const ADA: &str = r"CORP\ada";
+const BEN: &str = r"CORP\ben";
+const POSITION: LogPosition = LogPosition { term: 1, index: 1 };
+
+/// Computers whose agents have escrowed a key each, on day 0.
+struct Old {
+    rows: RawRows,
+    first_day: u64,
+    evidence: Vec<Evidence>,
+}
+
+fn name(user: &str) -> UserName {
+    user.parse().unwrap()
+}
+
+fn escrow_of(number: usize) -> Escrow {
+    let machine = if number == 0 { machine() } else { format!("OTHER-{number}").parse().unwrap() };
+    Escrow { machine, ..escrow(number as u128 + 1) }
+}
+
+fn device_of(number: usize) -> DeviceId {
+    DeviceId::of(&number.to_be_bytes())
+}
+
+impl Old {
+    fn with_computers(count: usize) -> Self {
+        let mut old = Self { rows: RawRows::default(), first_day: 0, evidence: Vec::new() };
+        old.execute(&command(0, Role::Node, initialize(1)));
+        for number in 0..count {
+            let mut sent = command(number as u128 + 1, Role::Agent, Action::Escrow(escrow_of(number)));
+            sent.by = identity(Role::Agent, escrow_of(number).machine.as_str());
+            sent.source.credential = Credential::Device(device_of(number));
+            old.execute(&sent);
+            old.first_day = sent.at.0 / DAY_MS;
+            let installations =
+                vec![OldInstallation { device: Some(device_of(number)), accounts: Vec::new() }];
+            old.evidence.push(Evidence {
+                usage: Some(OldUsage { installations, ..OldUsage::default() }),
+                ..Evidence::default()
+            });
+        }
+        old
+    }
+
+    fn execute(&mut self, command: &strongroom_domain::command::Command) {
+        let (record, mut level) = (super::old_record(&[command]), LEVEL_OF_0_4);
+        OldEntry::of(POSITION, &record).unwrap().execute(&mut self.rows, &mut level).unwrap();
+    }
+
+    fn noon(&self, day: u64) -> Timestamp {
+        Timestamp((self.first_day + day) * DAY_MS + DAY_MS / 2)
+    }
+
+    fn signed_in(mut self, number: usize, user: &str, days: &[u64]) -> Self {
+        let (rights_from, last) = (self.noon(days[0]), self.noon(days[days.len() - 1]));
+        let days = days.iter().map(|day| self.first_day + day).collect();
+        let (evidence, source) = (&mut self.evidence[number], OldSource::Device(Some(device_of(number))));
+        evidence.assignments.push(OldAssignment { user: name(user), source, last, rights_from, end: None });
+        let account =
+            OldAccount { names: vec![name(user)], last, days, never_opened: None, is_from_importer: false };
+        evidence.usage.as_mut().unwrap().installations[0].accounts.push(account);
+        self
+    }
+
+    fn usage(&mut self) -> &mut OldUsage {
+        self.evidence[0].usage.as_mut().unwrap()
+    }
+
+    fn upgraded_on(&mut self, day: u64) -> Converted {
+        for (number, evidence) in self.evidence.iter().enumerate() {
+            evidence.clone().put(&mut self.rows, &Evidence::row_key(&escrow_of(number).machine));
+        }
+        self.rows.put(&FeatureLevelRecord {
+            level: LEVEL_OF_0_4,
+            raised_at: Timestamp(0),
+            proofs_since: None,
+        });
+        let at = self.noon(day);
+        raise_level(&mut self.rows, at, POSITION).unwrap()
+    }
+
+    /// The answer for the key of the first computer.
+    fn reason(&self, user: &str) -> Reason {
+        let key = lookup::key(&self.rows, escrow_of(0).key_id).unwrap().unwrap();
+        reason_for(&self.rows, &key, &name(user), self.noon(10)).unwrap()
+    }
+}
+
+#[test]
+fn three_days_make_a_tie_and_two_a_proposal_whose_days_count_on() {
+    let mut old = Old::with_computers(1).signed_in(0, ADA, &[1, 2, 5]).signed_in(0, BEN, &[3, 4]);
+    assert_eq!(old.upgraded_on(6), Converted { ties: 1, proposals: 1 });
+    assert_eq!([ADA, BEN].map(|user| old.reason(user)), [Reason::SignedIn, Reason::Proposed]);
+    assert_eq!(Computer::read(&old.rows, &machine()).unwrap().assignments[1].days.len(), 2);
+}
+
+#[test]
+fn the_tie_rests_if_somebody_else_has_signed_in_since() {
+    let mut old = Old::with_computers(1).signed_in(0, ADA, &[1, 2, 3]).signed_in(0, BEN, &[4]);
+    assert_eq!(old.upgraded_on(6), Converted { ties: 0, proposals: 2 });
+    assert_eq!(old.reason(ADA), Reason::Resting);
+}
+
+#[test]
+fn a_previous_user_is_a_proposal_only_while_the_old_rules_gave_them_the_key() {
+    let handed_over = || Old::with_computers(1).signed_in(0, ADA, &[1, 2, 3]).signed_in(0, BEN, &[4, 5, 6]);
+    let (mut recently, mut long_ago) = (handed_over(), handed_over());
+    recently.upgraded_on(7);
+    long_ago.upgraded_on(100);
+    assert_eq!([ADA, BEN].map(|user| recently.reason(user)), [Reason::Proposed, Reason::SignedIn]);
+    assert_eq!(
+        [ADA, BEN].map(|user| long_ago.reason(user)),
+        [Reason::Ended(EndCause::Lapsed, long_ago.noon(100)), Reason::SignedIn]
+    );
+}
+
+#[test]
+fn a_visitor_who_had_expired_on_a_computer_in_a_drawer_gets_no_tie() {
+    let mut old = Old::with_computers(1).signed_in(0, ADA, &[1, 2, 3, 4, 5]).signed_in(0, BEN, &[6, 7, 8]);
+    assert_eq!(old.upgraded_on(100).ties, 0);
+}
+
+#[test]
+fn a_technician_is_known_at_once() {
+    let mut old = (0..5).fold(Old::with_computers(5), |old, number| old.signed_in(number, BEN, &[1, 2, 3]));
+    assert_eq!((old.upgraded_on(6).ties, old.reason(BEN)), (0, Reason::ManyComputers));
+}
+
+#[test]
+fn days_that_an_earlier_upgrade_has_made_up_do_not_count() {
+    let mut old = Old::with_computers(1).signed_in(0, ADA, &[1, 2, 3, 4]);
+    old.usage().observed_since = old.noon(2);
+    assert_eq!(old.upgraded_on(6), Converted { ties: 0, proposals: 1 });
+}
+
+#[test]
+fn a_record_in_doubt_gets_no_ties_and_its_keys_are_held() {
+    let upgraded = |is_sorted| {
+        let mut old = Old::with_computers(1).signed_in(0, ADA, &[1, 2, 3]);
+        old.usage().renames.lost.push(LostRename { is_sorted });
+        let ties = old.upgraded_on(6).ties;
+        let decisions = strongroom_domain::salvage::Decision::list(&old.rows, &[], None, 9).unwrap();
+        (ties, decisions.iter().any(|decision| decision.at == Timestamp(u64::MAX)))
+    };
+    assert_eq!([false, true].map(upgraded), [(0, true), (1, false)]);
+}
+
+#[test]
+fn a_reveal_in_the_old_log_to_a_user_without_a_tie_is_recorded_as_shown() {
+    use strongroom_domain::audit::{AuditEvent, AuditRecord};
+    use strongroom_domain::command::Reveal;
+
+    let mut old = Old::with_computers(1).signed_in(0, ADA, &[1]);
+    old.upgraded_on(2);
+    for (number, user) in [(7, BEN), (8, ADA)] {
+        let reveal = Reveal {
+            key_id: escrow_of(0).key_id,
+            user: Some(name(user)),
+            reason: "forgotten PIN".to_owned(),
+        };
+        let mut asked = command(number, Role::Helpdesk, Action::Reveal(reveal));
+        asked.source.credential = Credential::IssuedByHand;
+        old.execute(&asked);
+    }
+    let shown = old.rows.all::<AuditRecord>().into_iter().filter_map(|record| match record.event {
+        AuditEvent::Reveal { denied, .. } => Some(denied.is_none()),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(shown), [false, true]);
+}
