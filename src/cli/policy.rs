@@ -58,16 +58,19 @@ impl PolicyCommand {
 
 impl SetArgs {
     async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let policy = Policy::submitted(&self.document(POLICY_MAX_BYTES)?)?;
+        let document = self.document(POLICY_MAX_BYTES)?;
+        Policy::from_json(&document)?;
         if self.dry_run {
             return print_valid(printer);
         }
         let client = global.client()?;
         let old = client.policy(self.consistency()).await?;
         let replaces = self.replaces.unwrap_or(old.version);
+        let replaced = Policy::stored(&old.policy).ok().filter(|_| old.version >= replaces);
+        let policy = Policy::submitted(&document, replaced.as_ref())?;
         let version = client.set_policy(&policy.to_json(), replaces).await;
         let version = version.map_err(|error| not_set(error.into(), "policy"))?;
-        if let Some(old) = Policy::stored(&old.policy).ok().filter(|_| old.version == replaces) {
+        if let Some(old) = replaced.filter(|_| old.version == replaces) {
             note_changes(&json!(old), &json!(policy), printer);
         }
         print_set("the policy", version, printer)

@@ -211,13 +211,15 @@ impl Policy {
     }
 
     /// Reads a policy that a person or a program has submitted. The limit on each person's reveals must not go by omission,
-    /// so it is [`REVEALS_PER_DAY`] unless the text has the setting, if only as `null`.
+    /// so a text without the setting gets [`REVEALS_PER_DAY`], unless the `replaced` policy is known to have no such limit.
     ///
     /// # Errors
     /// As [`Policy::from_json`].
-    pub fn submitted(text: &str) -> Result<Self, Invalid> {
+    pub fn submitted(text: &str, replaced: Option<&Self>) -> Result<Self, Invalid> {
         let mut policy = Self::from_json(text)?;
-        if read::<serde_json::Value>(text, POLICY_MAX_BYTES)?.pointer("/limits/person_per_day").is_none() {
+        let is_omitted =
+            read::<serde_json::Value>(text, POLICY_MAX_BYTES)?.pointer("/limits/person_per_day").is_none();
+        if is_omitted && replaced.is_none_or(|replaced| replaced.limits.person_per_day.is_some()) {
             policy.limits.person_per_day = Some(REVEALS_PER_DAY);
         }
         Ok(policy)

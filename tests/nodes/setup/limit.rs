@@ -57,6 +57,10 @@ fn only_null_removes_the_limit_and_that_shows_in_the_status_and_in_the_evidence(
     let changes =
         evidence["report"]["records"]["policy"]["entries"].as_array().unwrap_or_else(|| panic!("{evidence}"));
     assert_eq!(changes.last().unwrap()["policy_before"]["limits"]["person_per_day"], 50);
+
+    fs::write(host.at("policy.json"), r#"{"limits": {"cluster_per_day": 600}}"#).unwrap();
+    done(host.command("policy set policy.json"));
+    assert!(is_warned(), "an omitted limit stays off");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -82,7 +82,7 @@ fn invitation(name: &str, roles: &[&str]) -> InviteRequest {
 async fn set_policies(officer: &Client) -> Result<(), Failure> {
     let reveals = json!({
         "reasons": { "listed": REASONS },
-        "limits": { "person_per_hour": 50, "person_per_day": null },
+        "limits": { "person_per_hour": 50 },
         "groups": {
             "berlin": ["corp.example/Sites/Berlin"],
             "london": ["corp.example/Sites/London"],

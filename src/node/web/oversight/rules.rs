@@ -93,7 +93,7 @@ impl PolicyKind {
         let effects = match self {
             Self::Reveals => {
                 by.service()
-                    .preview_reveals(&by.caller(Operation::SetPolicy), Policy::submitted(policy)?)
+                    .preview_reveals(&by.caller(Operation::SetPolicy), Policy::from_json(policy)?)
                     .await?
             }
             Self::Compliance => {

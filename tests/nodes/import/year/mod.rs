@@ -47,8 +47,7 @@ async fn play_years(export: Export, usual_seeds: [u64; 2]) {
 
 async fn play(export: Export, seed: u64) {
     let mut year = Year { test: one_node().await, company: Company::new(seed, export, COMPUTERS), seed };
-    let policy =
-        json!({ "users": { "never": [TECHNICIAN] }, "limits": { "person_per_day": null } }).to_string();
+    let policy = json!({ "users": { "never": [TECHNICIAN] } }).to_string();
     year.run("officer", &["policy", "set"], &policy);
     for file in year.company.mbam() {
         year.run("importer", &["import", "csv"], &file);
