@@ -64,9 +64,12 @@ impl SetArgs {
             return print_valid(printer);
         }
         let client = global.client()?;
-        let old = client.policy(self.consistency()).await?;
+        let mut old = client.policy(self.consistency()).await?;
         let replaces = self.replaces.unwrap_or(old.version);
-        let replaced = Policy::stored(&old.policy).ok().filter(|_| old.version >= replaces);
+        if old.version < replaces {
+            old = client.policy(proto::Consistency::Quorum).await?;
+        }
+        let replaced = Policy::stored(&old.policy).ok();
         let policy = Policy::submitted(&document, replaced.as_ref())?;
         let version = client.set_policy(&policy.to_json(), replaces).await;
         let version = version.map_err(|error| not_set(error.into(), "policy"))?;

@@ -54,12 +54,11 @@ impl Service {
     ) -> Result<SetPolicyResponse, ServiceError> {
         self.authorize(caller, Operation::SetPolicy)?;
         let SetPolicyRequest { request_id, policy, replaces } = request;
-        let replaced = {
-            let view = self.node.view()?;
-            // This node may not have applied that version yet.
-            (lookup::policy_version(&view)? >= replaces).then(|| lookup::policy(&view)).transpose()?
-        };
-        let policy = Policy::submitted(&policy, replaced.as_ref())?;
+        let applied = lookup::policy_version(&self.node.view()?)?;
+        if applied < replaces {
+            self.fresh(strongroom_protocol::proto::Consistency::Quorum.into()).await?;
+        }
+        let policy = Policy::submitted(&policy, Some(&lookup::policy(&self.node.view()?)?))?;
         let action = Action::SetPolicy(SetPolicy { policy: policy.to_json(), replaces });
         let command = caller.command(wire::request_id(&request_id)?, action);
         match self.commit(&command).await?.reply {
