@@ -5,9 +5,10 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::command::{Action, Command, Escrow};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::keys;
 use strongroom_store::log::{Log, LogOptions};
 use strongroom_store::snapshot::Snapshots;
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
@@ -182,7 +183,7 @@ fn bench_state(c: &mut Criterion) {
         b.iter(|| {
             number = (number + 7_919) % keys;
             let view = bed.state_store.view().expect("a view");
-            black_box(lookup::key(&view, key_id(number + 1)).expect("it reads")).expect("it is there")
+            black_box(keys::key(&view, key_id(number + 1)).expect("it reads")).expect("it is there")
         });
     });
     group.throughput(Throughput::Elements(DRAINED));

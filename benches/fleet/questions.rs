@@ -1,6 +1,6 @@
 //! What people ask, as a request to Strongroom and as a statement for PostgreSQL.
 
-use strongroom_domain::reports::search::term::fold;
+use strongroom_domain::reports::kept::needle::fold;
 
 use crate::machines::{account, name};
 use crate::sample::serial;

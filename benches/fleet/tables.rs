@@ -6,7 +6,7 @@ use std::io::Cursor;
 use std::time::Instant;
 
 use futures_util::SinkExt as _;
-use strongroom_domain::reports::search::term::fold;
+use strongroom_domain::reports::kept::needle::fold;
 use strongroom_values::ids::Timestamp;
 use tokio_postgres::Client;
 

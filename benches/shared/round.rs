@@ -1,7 +1,7 @@
 //! The calls of an agent with two volumes, whose report does not change.
 
 use strongroom_client::{Client, ClientError, Deposit, QuietRound};
-use strongroom_domain::compliance::agent::AgentReport;
+use strongroom_domain::computers::reported::agent::AgentReport;
 
 use crate::keys::key;
 use crate::{machines, payload, running};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::compliance::agent::AgentReport;
-use strongroom_domain::machines::reported::facts::{ERROR_TEXT_MAX_BYTES, VOLUMES_MAX};
-use strongroom_domain::machines::reported::{
+use strongroom_domain::computers::reported::agent::AgentReport;
+use strongroom_domain::computers::reported::facts::{ERROR_TEXT_MAX_BYTES, VOLUMES_MAX};
+use strongroom_domain::computers::reported::{
     ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,
 };
 use strongroom_values::ids::{MachineId, UserName, is_plain};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::machines::reported::facts::VOLUMES_MAX;
+use strongroom_domain::computers::reported::facts::VOLUMES_MAX;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_util::{private_file, shell};
 use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
@@ -16,8 +16,8 @@ use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use super::bitlocker::BitLockerVolume;
-use super::error::AgentErrorKind::{self, Failed, Invalid};
-use super::error::{AgentError, at};
+use super::error::AgentErrorKind::{Failed, Invalid};
+use super::error::{AgentError, AgentErrorKind, at};
 use super::luks::state::{LuksNotes, LuksVolume};
 use super::uplink::LastReport;
 

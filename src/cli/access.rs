@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_domain::access::credentials::invitations::is_meant;
+use strongroom_domain::callers::invitee::is_meant;
 use strongroom_protocol::proto::{AccessList, Invitation, InviteRequest, Profile};
 use strongroom_util::shell;
 use strongroom_values::ids::{Identity, NodeId, Role};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Args};
 use strongroom_domain::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
-use strongroom_domain::reports::search::summary::NoKey;
-use strongroom_domain::reports::search::term::{Shape, Term};
+use strongroom_domain::search::summary::NoKey;
+use strongroom_domain::search::term::{Shape, Term};
 use strongroom_protocol::proto;
 use strongroom_values::ids::{Invalid, KeyId, MachineId, VolumeId};
 use strongroom_values::secrets::SecretKind;

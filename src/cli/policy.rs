@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use strongroom_domain::access::approvals::PURGE_DAYS_MIN;
+use strongroom_domain::corrections::erase::PURGE_DAYS_MIN;
 use strongroom_domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
 use strongroom_domain::state::StateError;
 use strongroom_protocol::proto;

@@ -12,7 +12,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress};
-use strongroom_domain::access::approvals::request::key_fingerprint;
+use strongroom_domain::approvals::request::key_fingerprint;
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::proto::{Credential, DeviceCertificate, Directory};
 use strongroom_protocol::tls::ca::{FORMER_CA_FILE, RequestedKey, is_root_certificate};

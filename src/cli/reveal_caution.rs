@@ -1,8 +1,8 @@
 //! What `strongroom reveal` says if the caller may be the wrong person, or is refused.
 
 use strongroom_client::ClientError;
-use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::callers::denial::DenialCause;
+use strongroom_domain::callers::reason::Reason;
 use strongroom_protocol::metadata::{DENIAL_KEY, EXPLANATION_KEY};
 use strongroom_protocol::proto::RevealWarning;
 use strongroom_util::error::sentence;
@@ -129,7 +129,7 @@ fn next_step(cause: Option<DenialCause>, message: &str, is_escalated: bool) -> O
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::access::records::denial::Denial;
+    use strongroom_domain::callers::denial::Denial;
     use strongroom_values::ids::Role;
 
     use super::*;

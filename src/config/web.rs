@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use http::Uri;
 use serde::{Serialize, Serializer};
-use strongroom_domain::access::credentials::scope::SCOPED_ROLES;
+use strongroom_domain::callers::scope::SCOPED_ROLES;
 use strongroom_values::ids::{Invalid, Role};
 
 use super::read::FieldReader;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_config::GROUP_PLACEHOLDER;
-use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::callers::scope::Scope;
 use strongroom_protocol::clock::now;
 use strongroom_values::ids::{Role, UserName};
 use strongroom_values::typed::{composed, lower};

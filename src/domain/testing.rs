@@ -14,18 +14,21 @@ use strongroom_values::secrets::SecretKind;
 use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
-use crate::access::credentials::source::{Credential, RecordedSource, Source};
-use crate::apply::unapplied::{EntryRows, Unapplied};
-use crate::audit::AuditRecord;
 use crate::audit::expiry::AuditExpiry;
+use crate::audit::{self, AuditRecord};
+use crate::callers::source::{Credential, RecordedSource, Source};
+use crate::cluster::members::Initialize;
 use crate::cluster::{KeyringRecord, NodeRecord};
-use crate::command::{
-    Action, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, Reveal, SetPolicy,
-};
+use crate::computers::reported::MachineReport;
+use crate::dispatch::{Action, Command, Reply};
+use crate::escrow::Escrow;
+use crate::imports::key_rows::{EscrowAnswer, ImportedKey};
 use crate::keys::KeyRecord;
 use crate::keys::sealer::{KeyPlace, Resealed, Sealer, Sealing};
-use crate::machines::reported::MachineReport;
-use crate::reports::lookup;
+use crate::policy;
+use crate::policy::commands::SetPolicy;
+use crate::reveals::Reveal;
+use crate::salvage::unapplied::{EntryRows, Unapplied};
 use crate::state::memory::Memory;
 use crate::state::{Row, State, StateError};
 
@@ -61,7 +64,7 @@ impl TestReplica {
     }
 
     pub fn set_policy_on(&mut self, on: u64, policy: String) -> Reply {
-        let replaces = lookup::policy_version(&self.state).unwrap();
+        let replaces = policy::policy_version(&self.state).unwrap();
         self.apply_at(Role::Officer, day(on), Action::SetPolicy(SetPolicy { policy, replaces }))
     }
 
@@ -78,7 +81,7 @@ impl TestReplica {
     }
 
     pub fn expiry(&self) -> AuditExpiry {
-        lookup::audit_expiry(&self.state).unwrap()
+        audit::audit_expiry(&self.state).unwrap()
     }
 
     /// Applies a command that may have been applied before.

@@ -1,7 +1,7 @@
 //! Distinguished names in Active Directory: of a recovery object, `CN=<time>{<key id>},CN=<computer>,…`, and
 //! of the computer above it.
 
-use strongroom_domain::access::records::labels::usable_unit;
+use strongroom_domain::computers::names::labels::usable_unit;
 use strongroom_values::ids::Invalid;
 use uuid::Uuid;
 

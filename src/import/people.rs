@@ -4,8 +4,8 @@
 use std::collections::{HashMap, HashSet};
 use std::io::Read;
 
-use strongroom_domain::access::people::STATED_NAMES_MAX;
-use strongroom_domain::access::people::accounts::AccountStatus;
+use strongroom_domain::people::accounts::AccountStatus;
+use strongroom_domain::people::person::STATED_NAMES_MAX;
 use strongroom_values::ids::{Invalid, Timestamp, UserName};
 use strongroom_values::tally::DAY_MS;
 use strongroom_values::times::DateOrder;

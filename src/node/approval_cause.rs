@@ -6,12 +6,13 @@
 
 use std::fmt;
 
-use strongroom_domain::access;
-use strongroom_domain::access::approvals::need::{self, Need};
-use strongroom_domain::access::approvals::reveal::Approval;
-use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::approvals::reveal::Approval;
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::computers::need::{self, Need};
+use strongroom_domain::computers::{self};
+use strongroom_domain::keys;
 use strongroom_domain::policy::document::{Policy, WithoutQuorum};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::reveals::decide;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_values::ids::{KeyId, MachineId, Role};
 
@@ -38,8 +39,7 @@ impl ApprovalCause {
         logging_errors(|| {
             let mut causes = Vec::from_iter(Need::of(rows, policy, request.key_id)?.map(Self::Key));
             // A journal does not record the denial, but the state has not changed since.
-            let denial =
-                if is_degraded { access::disclosure::user_denial(rows, request)? } else { request.overruled };
+            let denial = if is_degraded { decide::user_denial(rows, request)? } else { request.overruled };
             causes.extend(denial.map(Self::Refused));
             if is_degraded && policy.without_quorum == WithoutQuorum::Approve {
                 causes.push(Self::NoQuorum);
@@ -106,12 +106,12 @@ impl fmt::Display for ApprovalCause {
 
 /// Whether a key unlocks a machine that is reported lost or stolen.
 pub(crate) fn unlocks_lost_machine(rows: &dyn Rows, key_id: KeyId) -> bool {
-    logging_errors(|| lookup::key(rows, key_id)?.map_or(Ok(false), |key| need::is_lost(rows, &key)))
+    logging_errors(|| keys::key(rows, key_id)?.map_or(Ok(false), |key| need::is_lost(rows, &key)))
 }
 
 /// Whether a machine is reported lost or stolen.
 pub(crate) fn is_lost(rows: &dyn Rows, machine: &MachineId) -> bool {
-    logging_errors(|| Ok(access::lookup::access(rows, machine)?.is_some_and(|own| own.life.loss.is_some())))
+    logging_errors(|| Ok(computers::access(rows, machine)?.is_some_and(|own| own.life.loss.is_some())))
 }
 
 fn logging_errors<T: Default>(read: impl FnOnce() -> Result<T, StateError>) -> T {

@@ -2,9 +2,7 @@
 
 use std::sync::LazyLock;
 
-use strongroom_domain::access::records::assignments::EndCause;
-use strongroom_domain::access::records::reason::Problem;
-use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::callers::reason::{EndCause, Problem, Reason};
 
 /// The words in every language of the portal.
 const WORDS: &str = include_str!("web/texts/words_reasons.toml");

@@ -7,7 +7,7 @@ use crate::line::link;
 use crate::record::{HASH_FIELD, RecordLine, sha256, with_hash};
 
 /// A record of every event. The file only grows, so its first lines are as version 0.1.0 wrote them.
-const EXPORT: &str = include_str!("../domain/audit/testdata/export.jsonl");
+const EXPORT: &str = include_str!("../domain/trail/testdata/export.jsonl");
 const FIRST_VERSION_LINES: usize = 39;
 
 /// A line as a later release might write it. The hash was computed with `sha256sum`.

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::apply::unchecked;
-use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::source::Source;
+use strongroom_domain::cluster;
+use strongroom_domain::dispatch::unchecked;
 use strongroom_domain::state::keyed::KeyedRow as _;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_replication::storage::Storage;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
@@ -159,7 +159,7 @@ impl CutOver {
         if let Some(old_log) = OldLog::read(&state, OldLog::KEY)? {
             OldLog { is_provisional: false, ..old_log }.put(&mut state, OldLog::KEY);
         }
-        if lookup::cluster(&state)?.is_some() {
+        if cluster::cluster(&state)?.is_some() {
             let command = unchecked::of_node(&state, Source::new(node, ""), now)?;
             let event = AuditEvent::ClusterUpgraded { from_level: level, executed_again: executed };
             unchecked::audit(&mut state, position, &command, event)?;

@@ -1,19 +1,21 @@
 //! The log entries of releases up to 0.4.0. They hold commands, which every replica has executed for itself.
 
 use bytes::{Buf as _, Bytes};
-use strongroom_domain::access::credentials::source::Credential;
-use strongroom_domain::access::disclosure::reason_for;
-use strongroom_domain::access::records::reason::{Problem, Reason};
-use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey, disputed};
-use strongroom_domain::apply::unchecked;
-use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::command::{Action, Command, Escrow, Reply, Reveal, SalvagedKey};
-use strongroom_domain::policy::{Operation, allows, must_name_user};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::reason::{Problem, Reason};
+use strongroom_domain::callers::source::Credential;
+use strongroom_domain::callers::{Operation, allows, must_name_user};
+use strongroom_domain::cluster::{self, KeyringRecord};
+use strongroom_domain::dispatch::{Action, Command, Reply, unchecked};
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::keys;
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::decide::reason_for;
+use strongroom_domain::salvage::keys::SalvagedKey;
+use strongroom_domain::salvage::unapplied::{Unapplied, UnappliedKey, disputed};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_rows::{Tables, TablesMut};
 use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
@@ -106,7 +108,7 @@ fn execute_generously(
     old @ OldCommand { command, sealings }: &OldCommand,
 ) -> Result<(), StateError> {
     // Every release has refused all commands for another cluster.
-    if lookup::cluster(state)?.is_none_or(|cluster| cluster.name != command.by.cluster) {
+    if cluster::cluster(state)?.is_none_or(|cluster| cluster.name != command.by.cluster) {
         return old.apply(state, position).map(drop);
     }
     if record_refused_reveals(state, position, old)? {
@@ -144,7 +146,7 @@ fn may_have_had_key(rows: &dyn Rows, command: &Command) -> Result<bool, StateErr
         Role::SelfService => command.by.user(),
         role => reveal.user.clone().filter(|_| must_name_user(role)),
     };
-    let Some((user, key)) = user.zip(lookup::key(rows, reveal.key_id)?) else { return Ok(false) };
+    let Some((user, key)) = user.zip(keys::key(rows, reveal.key_id)?) else { return Ok(false) };
     let reason = reason_for(rows, &key, &user, command.at)?;
     Ok(reason.problem() == Some(Problem::NoConfirmedUser)
         && !matches!(reason, Reason::NoUser | Reason::OtherAccount))
@@ -182,7 +184,7 @@ fn keep_as_disputed(
     offered.key.state = disputed(offered.key.state);
     // A secret is sealed for its id, so it cannot be stored under another one. No release has acknowledged a key whose id
     // was taken without having it sealed again.
-    if lookup::key(state, offered.key.id)?.is_some() {
+    if keys::key(state, offered.key.id)?.is_some() {
         return Ok(());
     }
     offered.judged(state)?.map_or(Ok(()), |found| unchecked::keep_key(state, position, command, &found))

@@ -6,49 +6,54 @@ use std::path::Path;
 use rmpv::Value;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use strongroom_domain::access::approvals::UserChanges;
-use strongroom_domain::access::approvals::need::FormerLinks;
-use strongroom_domain::access::approvals::request::{Listed, Request};
-use strongroom_domain::access::approvals::reveal::{Approval, UsedApproval};
-use strongroom_domain::access::credentials::enrolment::{
-    DeviceRecord, EnrolmentKeyRecord, Namesakes, UsedCertificates,
-};
-use strongroom_domain::access::credentials::invitations::{
-    InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
-};
-use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord};
-use strongroom_domain::access::credentials::source::SessionGeneration;
-use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
-use strongroom_domain::access::disclosure::wave::Wave;
-use strongroom_domain::access::names::MachineName;
-use strongroom_domain::access::people::accounts::DirectoryRun;
-use strongroom_domain::access::people::leavers::{Disabled, FormerHolder};
-use strongroom_domain::access::people::{Person, PersonIndex};
-use strongroom_domain::access::records::control::Control;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::records::key_past::KeyPast;
-use strongroom_domain::access::records::usage::Usage;
-use strongroom_domain::apply::ImportChanges;
-use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::approvals::reveal::Approval;
+use strongroom_domain::approvals::switch::Control;
+use strongroom_domain::approvals::{Listed, Request};
 use strongroom_domain::audit::expiry::AuditExpiry;
-use strongroom_domain::audit::journal::ReconciledEntry;
-use strongroom_domain::audit::notify::ReceiverRecord;
 use strongroom_domain::audit::{AuditRecord, Heads};
-use strongroom_domain::cluster::backup::BackupRecord;
+use strongroom_domain::backups::BackupRecord;
+use strongroom_domain::callers::denial::Denial;
 use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
-use strongroom_domain::command::requests::{RequestRow, RequestSlot};
-use strongroom_domain::compliance::agent_record::AgentRecord;
-use strongroom_domain::compliance::exemption::{Exemption, ExemptionTally};
+use strongroom_domain::compliance::exemptions::ExemptionTally;
 use strongroom_domain::compliance::policy::CompliancePolicyRecord;
-use strongroom_domain::keys::sources::{ImportLog, KeySources, SecretRecord};
+use strongroom_domain::computers::devices::agent_record::AgentRecord;
+use strongroom_domain::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord, Namesakes};
+use strongroom_domain::computers::exemption::Exemption;
+use strongroom_domain::computers::inventory::InventoryRecord;
+use strongroom_domain::computers::names::MachineName;
+use strongroom_domain::computers::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
+use strongroom_domain::computers::usage::Usage;
+use strongroom_domain::computers::{MachineRecord, UserMachine};
+use strongroom_domain::context::requests::{RequestRow, RequestSlot};
+use strongroom_domain::denials::DenialTally;
+use strongroom_domain::directory::lookup::DirectoryRun;
+use strongroom_domain::enrolment::certificates::UsedCertificates;
+use strongroom_domain::import_log::ImportLog;
+use strongroom_domain::import_log::limit::UserChanges;
+use strongroom_domain::import_log::totals::ImportChanges;
+use strongroom_domain::keys::past::KeyPast;
+use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
-use strongroom_domain::machines::inventory::InventoryRecord;
-use strongroom_domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
-use strongroom_domain::machines::{MachineRecord, UserMachine};
+use strongroom_domain::notify::ReceiverRecord;
+use strongroom_domain::people::Person;
+use strongroom_domain::people::invitations::{
+    InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
+};
+use strongroom_domain::people::leavers::{Disabled, FormerHolder};
+use strongroom_domain::people::links::FormerLinks;
+use strongroom_domain::people::person::PersonIndex;
+use strongroom_domain::people::sessions::SessionGeneration;
 use strongroom_domain::policy::PolicyRecord;
-use strongroom_domain::salvage::{AwaitedPast, Decision, HandedOver, LastEnding, LastErasure};
+use strongroom_domain::reveals::approval::UsedApproval;
+use strongroom_domain::reveals::journal::ReconciledEntry;
+use strongroom_domain::reveals::many::wave::Wave;
+use strongroom_domain::reveals::tallies::RevealTally;
+use strongroom_domain::revocation::{ListPart, ListRecord};
+use strongroom_domain::salvage::unapplied::Unapplied;
+use strongroom_domain::salvage::{AwaitedPast, HandedOver, LastEnding, LastErasure};
+use strongroom_domain::state::decision::Decision;
 use strongroom_domain::state::features::{FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::keyed::{Keyed, KeyedRow};
 use strongroom_domain::state::rows::ONLY_ROW;
@@ -61,9 +66,9 @@ use strongroom_store::view::View;
 use strongroom_values::ids::Timestamp;
 
 use crate::levels::{IndexProgress, UnfinishedReleases};
-use crate::old;
 use crate::old::access::{Evidence, KeyEvidence, convert_denial, strip_usage};
 use crate::old::edit::{self, field};
+use crate::old::{self};
 
 /// Releases after 0.2.0 kept their new tables in this one, each under its number. Under the number of an older table, they
 /// kept further fields of its rows.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use openraft::storage::StorageHelper;
-use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::dispatch::{Command, Reply};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::apply;
 use strongroom_node::raft::consensus::decide::decide;

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use strongroom_client::RecoveredKey;
-use strongroom_domain::audit;
-use strongroom_domain::audit::{AuditEvent, AuditRecord, line};
-use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
+use strongroom_domain::audit::{self, AUDIT_PAGE_MAX, AuditRecord, line};
+use strongroom_domain::trail::{self, AuditEvent};
 use strongroom_protocol::proto::{NodeStatus, ReadAuditRequest, StatusResponse};
 use strongroom_replication::storage::StorageOptions;
 use strongroom_store::directory::DataDir;
@@ -57,7 +56,7 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
         strongroom_node::disk::open(&data, StorageOptions::default()).await.expect("its storage opens");
     storage.replay_committed().await.expect("what is committed applies");
     let (mut records, view) = (Vec::<AuditRecord>::new(), storage.state_store.view().expect("a view"));
-    let heads = lookup::heads(&view).expect("read");
+    let heads = audit::heads(&view).expect("read");
     while let page = AuditRecord::after(&view, records.len() as u64, AUDIT_PAGE_MAX).expect("the trail")
         && !page.is_empty()
     {
@@ -65,7 +64,7 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
     }
     drop(view);
     let _judging = Judging;
-    assert_eq!(audit::follow(&records, ChainHead::default()), Ok(heads.audit), "the chain is whole");
+    assert_eq!(trail::follow(&records, ChainHead::default()), Ok(heads.audit), "the chain is whole");
     storage.close().await.expect("closed");
     records
 }
@@ -98,7 +97,7 @@ async fn chain_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<A
         }
     }
     let _judging = Judging;
-    let reached = audit::follow(&records, head).expect("the chain is whole");
+    let reached = trail::follow(&records, head).expect("the chain is whole");
     assert_eq!(reached.sequence, trail.begin().head, "node {node} gives all it has");
     records
 }

@@ -6,8 +6,9 @@ use common::*;
 use futures_util::stream;
 use hyper_util::rt::TokioIo;
 use strongroom_config::Config;
-use strongroom_domain::access::credentials::source::{RecordedSource, Source};
-use strongroom_domain::command::{Action, Command, Reveal};
+use strongroom_domain::callers::source::{RecordedSource, Source};
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::reveals::Reveal;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::server::{Server, ServerError, StopSignals, initialize};
 use strongroom_protocol::proto::peer::{

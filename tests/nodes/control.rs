@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Output;
 
 use serde_json::Value;
-use strongroom_domain::access::disclosure::DENIALS_PER_HOUR_MAX;
+use strongroom_domain::callers::denial::DENIALS_PER_HOUR_MAX;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use uuid::Uuid;

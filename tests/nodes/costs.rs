@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 use strongroom_client::{Client, QuietRound};
-use strongroom_domain::compliance::agent::AgentReport;
+use strongroom_domain::computers::reported::agent::AgentReport;
 use strongroom_values::ids::Timestamp;
 
 use crate::common::fleet::{Rollout, intune_export, key_of, table};

@@ -4,8 +4,9 @@
 use futures_util::StreamExt as _;
 use serde_json::Value;
 use strongroom_client::Deposit;
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::command::{Action, Command, Escrow, Reply};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::escrow::Escrow;
 use strongroom_protocol::proto::NodeStatus;
 use strongroom_values::ids::{KeyId, NodeId, RequestId, Timestamp};
 use strongroom_values::sealed::{Fingerprint, Sealed};

@@ -11,7 +11,7 @@ use strongroom_agent::bitlocker::Cluster as _;
 use strongroom_agent::{Agent, AgentError, AgentErrorKind, KeyStanding, Uplink};
 use strongroom_client::CALL_TIMEOUT;
 use strongroom_config::AgentSettings;
-use strongroom_domain::machines::reported::MachineReport;
+use strongroom_domain::computers::reported::MachineReport;
 use strongroom_protocol::tls::ca::{Authority, IssueRequest};
 use strongroom_values::ids::Role;
 use strongroom_values::secrets::luks;

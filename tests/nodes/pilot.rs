@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::compliance::agent::{AgentReport, HardwareTest};
-use strongroom_domain::machines::reported::DeviceError;
+use strongroom_domain::computers::reported::DeviceError;
+use strongroom_domain::computers::reported::agent::{AgentReport, HardwareTest};
 use strongroom_node::raft::now;
 use strongroom_protocol::proto::Consistency;
 use strongroom_values::ids::{MachineId, NodeId};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_protocol::proto::{FindRequest, StatusResponse};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{KeyId, NodeId};

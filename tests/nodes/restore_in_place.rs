@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use strongroom_client::{Client, ClientError, Deposit};
 use strongroom_config::Config;
-use strongroom_domain::audit::{self, AuditEvent, AuditRecord};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::cluster;
+use strongroom_domain::trail::{self, AuditEvent};
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::raft::recovery::Allowed;
 use strongroom_node::server::recover::{RecoverError, RecoveryOrder, recover};
@@ -152,11 +153,11 @@ async fn audit_of(test: &TestCluster, node: NodeId) -> (ClusterId, Vec<AuditEven
     let (cluster, records, heads) = {
         let view = storage.state_store.view().expect("a view");
         let records = AuditRecord::after(&view, 0, usize::MAX).expect("the trail");
-        let cluster = lookup::cluster(&view).expect("read").expect("a cluster").id;
-        (cluster, records, lookup::heads(&view).expect("read"))
+        let cluster = cluster::cluster(&view).expect("read").expect("a cluster").id;
+        (cluster, records, audit::heads(&view).expect("read"))
     };
     assert_eq!(
-        audit::follow(&records, strongroom_trail::ChainHead::default()),
+        trail::follow(&records, strongroom_trail::ChainHead::default()),
         Ok(heads.audit),
         "the chain is whole"
     );

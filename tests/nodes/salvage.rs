@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use strongroom_client::Deposit;
-use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::server::offline::OfflineDisk;
 use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;

@@ -3,8 +3,8 @@
 use std::fs;
 
 use strongroom_client::ClientError;
-use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
-use strongroom_domain::command::Escrow;
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::salvage::unapplied::{Unapplied, UnappliedKey};
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_node::seal::{Keyring, NodeKey};

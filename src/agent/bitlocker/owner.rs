@@ -1,7 +1,7 @@
 //! Whether a volume belongs to this computer. A visiting volume is one that may belong to another computer. The agent
 //! changes it only by order, and escrows its password under a name that gives this computer's users no access.
 
-use strongroom_domain::machines::reported::facts::RECOVERY_KEYS_MAX;
+use strongroom_domain::computers::reported::facts::RECOVERY_KEYS_MAX;
 use strongroom_values::words::{Conversion, VolumeKind};
 
 use super::round::data_name;

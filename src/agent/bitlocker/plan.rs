@@ -1,7 +1,7 @@
 //! Decides whether a volume is to be protected now, and how it is then unlocked. It changes nothing on the volume.
 
 use strongroom_dialog::{SecretRule, Topic, Typed};
-use strongroom_domain::compliance::agent::HardwareTest;
+use strongroom_domain::computers::reported::agent::HardwareTest;
 use strongroom_values::tally::{DAY_MS, HOUR_MS};
 use strongroom_values::words::{
     Conversion, DriveRule, MachineType, Protection, Protector, TpmState, VolumeKind,

@@ -1,7 +1,7 @@
 //! Carries out a plan. The caller has a receipt of this round for a password on the volume.
 
 use strongroom_dialog::{Outcome, Topic, Typed};
-use strongroom_domain::compliance::agent::HardwareTest;
+use strongroom_domain::computers::reported::agent::HardwareTest;
 use strongroom_values::words::{Conversion, Protection, Protector, VolumeKind};
 
 use super::codes::{CallError, THIN_STORAGE};

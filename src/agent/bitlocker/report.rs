@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::compliance::agent::AgentReport;
-use strongroom_domain::machines::reported::facts::RECOVERY_KEYS_MAX;
-use strongroom_domain::machines::reported::{Code, DevicePolicy, VolumeReport};
+use strongroom_domain::computers::reported::agent::AgentReport;
+use strongroom_domain::computers::reported::facts::RECOVERY_KEYS_MAX;
+use strongroom_domain::computers::reported::{Code, DevicePolicy, VolumeReport};
 use strongroom_values::words::{
     Conversion, DriveRule, Enforcement, Protection, Protector, TpmState, VolumeKind,
 };

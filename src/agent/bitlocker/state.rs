@@ -1,7 +1,7 @@
 //! The part of the state file that only a BitLocker volume has.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::compliance::agent::HardwareTest;
+use strongroom_domain::computers::reported::agent::HardwareTest;
 use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
 use strongroom_values::words::{Conversion, Protection, VolumeKind};
 

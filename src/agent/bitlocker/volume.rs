@@ -1,7 +1,7 @@
 //! The methods of `Win32_EncryptableVolume`, with types.
 
 use strongroom_dialog::Typed;
-use strongroom_domain::compliance::agent::{HardwareTest, SecureBootBinding};
+use strongroom_domain::computers::reported::agent::{HardwareTest, SecureBootBinding};
 use strongroom_values::ids::KeyId;
 use strongroom_values::secret::Secret;
 use strongroom_values::words::{Cipher, Conversion, Protection, Protector, VolumeKind};

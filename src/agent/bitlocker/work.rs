@@ -1,7 +1,7 @@
 //! The work of one round on one volume: the order of its steps.
 
 use strongroom_dialog::{Question, SecretRule, Topic};
-use strongroom_domain::compliance::agent::HardwareTest;
+use strongroom_domain::computers::reported::agent::HardwareTest;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_values::words::{Conversion, Protection, VolumeKind};
 

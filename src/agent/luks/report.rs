@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use strongroom_domain::compliance::agent::AgentReport;
-use strongroom_domain::machines::reported::{
+use strongroom_domain::computers::reported::agent::AgentReport;
+use strongroom_domain::computers::reported::{
     ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,
 };
 use strongroom_values::ids::{LOCAL_DOMAIN, UserName};

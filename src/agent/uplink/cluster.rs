@@ -1,8 +1,8 @@
 //! What a round asks of the cluster. It is a trait, so that thousands of rounds can be tested in a second.
 
 use strongroom_client::{ClientError, Deposit, ENDPOINTS_MAX};
-use strongroom_domain::compliance::agent::AgentReport;
-use strongroom_domain::machines::reported::ComplianceDocument;
+use strongroom_domain::computers::reported::ComplianceDocument;
+use strongroom_domain::computers::reported::agent::AgentReport;
 use strongroom_protocol::proto::RotationKey;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::tls::TlsPaths;

@@ -126,7 +126,7 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &str = include_str!("../../domain/audit/testdata/export.jsonl");
+    const GOLDEN: &str = include_str!("../../domain/trail/testdata/export.jsonl");
 
     fn so_far(content: &[u8]) -> Result<ExportedSoFar, Failure> {
         let mut file = tempfile::NamedTempFile::new().unwrap();

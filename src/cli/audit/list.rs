@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
 use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::keys::prefix;
 use strongroom_protocol::{proto, wording};
 use strongroom_values::ids::{Invalid, MachineId, Timestamp};
 
@@ -71,7 +72,7 @@ pub(crate) struct ListCommand {
 }
 
 fn key_id(text: &str) -> Result<String, Invalid> {
-    text.parse::<strongroom_domain::keys::prefix::KeyIdPrefix>().map(|_| text.to_owned())
+    text.parse::<prefix::KeyIdPrefix>().map(|_| text.to_owned())
 }
 
 /// The listed records.
@@ -272,7 +273,7 @@ mod tests {
     use super::*;
 
     fn list() -> RecordList {
-        let golden = include_str!("../../domain/audit/testdata/export.jsonl");
+        let golden = include_str!("../../domain/trail/testdata/export.jsonl");
         let mut records: Vec<Value> =
             golden.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         records[3]["details"]["reason"] = format!("\u{1b}[2J{}", "why ".repeat(99)).into();

@@ -6,8 +6,8 @@ mod put;
 
 use clap::Subcommand;
 use serde_json::{Value, json};
-use strongroom_domain::machines::reported::DeviceError;
-use strongroom_domain::machines::reported::facts::SCHEMA;
+use strongroom_domain::computers::reported::DeviceError;
+use strongroom_domain::computers::reported::facts::SCHEMA;
 use strongroom_protocol::proto;
 use strongroom_values::ids::{MachineId, Timestamp};
 

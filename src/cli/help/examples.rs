@@ -1,9 +1,10 @@
 //! The examples of all commands, sorted by what the commands need. An example belongs to the command that it runs.
 //! A word in capitals stands for an id or a token.
 
-use strongroom_domain::policy::Operation::*;
+use strongroom_domain::callers::Operation::*;
 
-use super::Needs::{self, Other, RoleFor, RoleWithNote};
+use super::Needs;
+use super::Needs::{Other, RoleFor, RoleWithNote};
 
 const AS_NODE: &str = "With --as-node, run it as root on a node instead.";
 const ROOT_ON_A_NODE: &str = "Root on a node needs no profile.";

@@ -7,7 +7,7 @@ mod reference;
 mod tests;
 
 use clap::{Arg, Command};
-use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::callers::{Operation, allows};
 use strongroom_values::ids::Role;
 
 use self::examples::{AGENT_EXAMPLES, EXAMPLES};

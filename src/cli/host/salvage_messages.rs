@@ -1,10 +1,9 @@
 //! The rows of an old disk as messages to the cluster.
 
 use strongroom_client::{Client, ClientError, Deposit};
-use strongroom_domain::command::SalvagedKey;
-use strongroom_domain::command::opened::LostKey;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::salvage::LostChange;
+use strongroom_domain::salvage::keys::{LostKey, SalvagedKey};
 use strongroom_protocol::proto::{
     self, ChangeAnswer, EscrowRequest, KeptKey, SalvageChangesRequest, SeenUser,
 };
@@ -72,9 +71,9 @@ pub(super) fn with_secret(lost: &LostKey) -> proto::LostKey {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::command::opened::OpenedKey;
+    use strongroom_domain::computers::USERS_PER_MACHINE_MAX;
     use strongroom_domain::keys::KeyHistory;
-    use strongroom_domain::machines::USERS_PER_MACHINE_MAX;
+    use strongroom_domain::salvage::keys::OpenedKey;
     use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
     use strongroom_values::ids::{
         KeyId, LogPosition, MACHINE_ID_MAX_BYTES, Timestamp, USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES,

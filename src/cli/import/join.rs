@@ -1,7 +1,7 @@
 //! Asks the cluster which machine a source means by its id. Earlier files may have told it more than this one.
 
 use strongroom_client::{Client, ClientError, ImportedDeposit, Label};
-use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::computers::MACHINES_PER_ENTRY_MAX;
 use strongroom_protocol::proto::{JoinedRow, SourceRow};
 use strongroom_values::deposit::Renaming;
 use strongroom_values::ids::{MachineId, UserName};

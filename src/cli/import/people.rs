@@ -7,12 +7,11 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 use strongroom_client::{Client, ClientError, MachineNoted};
-use strongroom_domain::access::approvals::LINK_WAITS;
-use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
+use strongroom_domain::import_log::limit::LINK_WAITS;
+use strongroom_domain::people::accounts::{AccountStatus, ImportedAccount};
 use strongroom_import::{AccountRow, PeopleRows};
 use strongroom_protocol::clock::now;
-use strongroom_protocol::proto;
-use strongroom_protocol::proto::WaitingUsers;
+use strongroom_protocol::proto::{self, WaitingUsers};
 use strongroom_values::ids::UserName;
 use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
 

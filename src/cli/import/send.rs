@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt as _, stream};
 use strongroom_client::{
     BulkAnswer, BulkRefused, Client, ClientError, ImportedDeposit, Label, MachineNoted, UNANSWERED_MAX,
 };
-use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::computers::MACHINES_PER_ENTRY_MAX;
 use strongroom_import::ImportRows;
 use strongroom_values::deposit::Renaming;
 use strongroom_values::ids::MachineId;

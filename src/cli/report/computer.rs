@@ -1,6 +1,6 @@
 //! The report of one machine, as a page for people.
 
-use strongroom_domain::machines::reported::DeviceError;
+use strongroom_domain::computers::reported::DeviceError;
 use strongroom_domain::reports::LIST_SEPARATOR;
 use strongroom_protocol::proto::{ReportColumn, ReportRow};
 

@@ -254,6 +254,7 @@ fn moment(text: &str, width: usize) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use strongroom_domain::reports;
     use strongroom_domain::reports::census::BY_URGENCY;
     use unicode_width::UnicodeWidthStr as _;
 
@@ -261,7 +262,7 @@ pub(super) mod tests {
     use super::*;
 
     pub fn columns(kind: ReportKind) -> Vec<ReportColumn> {
-        let column = |column: &strongroom_domain::reports::Column| ReportColumn {
+        let column = |column: &reports::Column| ReportColumn {
             name: column.name.to_owned(),
             kind: column.kind.as_str().to_owned(),
             of_machine: column.of_machine,
@@ -271,7 +272,7 @@ pub(super) mod tests {
 
     /// A row with the longest possible cells.
     pub fn long_row(kind: ReportKind) -> ReportRow {
-        let cell = |column: &strongroom_domain::reports::Column| match column.kind.as_str() {
+        let cell = |column: &reports::Column| match column.kind.as_str() {
             "time" => "2026-01-31T12:34:56.789Z".to_owned(),
             "number" => "1000000".to_owned(),
             "list" => ["x".repeat(60), "y".repeat(60)].join("\n"),

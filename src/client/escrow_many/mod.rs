@@ -78,7 +78,7 @@ pub struct BulkRefused {
 }
 
 impl Client {
-    /// Escrows every key that `deposits` yields: a [`Deposit`](super::Deposit) or an [`ImportedDeposit`], each with a tag of
+    /// Escrows every key that `deposits` yields: a [`Deposit`](strongroom_values::deposit::Deposit) or an [`ImportedDeposit`], each with a tag of
     /// the caller's. Calls `answered` with the tag and the result of each, in their order. Reads at most
     /// [`UNANSWERED_MAX`] records ahead. Ends when all are answered.
     ///

@@ -7,18 +7,15 @@
 //! The expired rows are then deleted in steps. Readers ignore those that are left, so they all see the same
 //! beginning, however far the deletion has come.
 
-use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 
-use super::query::{Window, last_before};
-use super::{AuditEvent, lookup};
-use crate::audit::AuditRecord;
-use crate::policy;
-use crate::state::rows::{ONLY_ROW, number_key, row};
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::context::Context;
+use crate::state::rows::{ONLY_ROW, row};
+use crate::state::{StateError, StateExt as _};
+use super::lookup;
 
 /// Days in which nothing expires after the period was shortened, so that a mistake can be taken back.
 pub const GRACE_DAYS: u64 = 7;
@@ -52,39 +49,14 @@ impl AuditExpiry {
     pub fn reaches_into(&self, since: Option<Timestamp>) -> Option<Timestamp> {
         (self.last.sequence > 0 && since.is_none_or(|since| since <= self.last_at)).then_some(self.last_at)
     }
-
-    /// Whether the stored trail has the record that names this beginning.
-    pub(super) fn has_evidence(&self, rows: &dyn Rows) -> Result<bool, StateError> {
-        let record: Option<AuditRecord> = rows.row(&number_key(self.evidence))?;
-        Ok(self.evidence > self.last.sequence
-            && record.is_some_and(|record| last_expired(&record.event) == Some(self.last)))
-    }
-}
-
-/// The last record that expires at `now`, and the period in days. `None` if no record does.
-///
-/// # Errors
-/// [`StateError`] if the storage fails.
-pub fn last_due(rows: &dyn Rows, now: Timestamp) -> Result<Option<(AuditRecord, u32)>, StateError> {
-    let expiry = lookup::audit_expiry(rows)?;
-    if now < expiry.paused_until {
-        return Ok(None);
-    }
-    let Some(days) = policy::lookup::policy(rows)?.retention.audit_days() else { return Ok(None) };
-    let limit = Timestamp(now.0.saturating_sub(u64::from(days) * DAY_MS));
-    // The newest record stays, so that the last checkpoints of the nodes can still be compared.
-    let window =
-        Window { after: expiry.last.sequence, to: lookup::heads(rows)?.audit.sequence.saturating_sub(1) };
-    match last_before(rows, window, limit)? {
-        Some(last) if last > window.after => Ok(Some((rows.required(&number_key(last))?, days))),
-        _ => Ok(None),
-    }
-}
-
-fn last_expired(event: &AuditEvent) -> Option<ChainHead> {
-    let AuditEvent::AuditExpired { last_seq, last_hash, .. } = event else { return None };
-    let hash = HEXLOWER.decode(last_hash.as_bytes()).ok()?.try_into().ok()?;
-    Some(ChainHead { sequence: *last_seq, hash })
 }
 
 row!(AuditExpiry, AuditExpiry, |_| ONLY_ROW.to_vec());
+
+/// Pauses the expiry of further records for [`GRACE_DAYS`].
+pub(crate) fn pause(context: &mut Context<'_>) -> Result<(), StateError> {
+    let paused_until = Timestamp(context.at.0.saturating_add(GRACE_DAYS * DAY_MS));
+    let expiry = lookup::audit_expiry(context.state)?;
+    context.state.put(&AuditExpiry { paused_until, ..expiry });
+    Ok(())
+}

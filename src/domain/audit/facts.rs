@@ -3,10 +3,10 @@
 use strongroom_values::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
 use strongroom_values::named;
 
-use super::AuditEvent;
-use crate::access::credentials::enrolment::EnrolmentScope;
-use crate::access::credentials::source::RecordedSource;
-use crate::compliance::ExemptionRuling;
+use crate::callers::source::RecordedSource;
+use crate::computers::devices::enrolled::EnrolmentScope;
+use crate::computers::exemption::ExemptionRuling;
+use crate::trail::AuditEvent;
 
 /// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use strongroom_values::named;
 
-use super::AuditEvent;
+use crate::trail::AuditEvent;
 
 /// A kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

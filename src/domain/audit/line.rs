@@ -8,9 +8,10 @@ use strongroom_trail::record::{self, Fields, RecordLine, Recorded, parse_hash};
 use strongroom_values::ids::{Invalid, LogPosition, RequestId};
 use strongroom_values::json;
 
-use crate::access::approvals::request::Listed;
-use crate::access::credentials::source::{RecordedSource, Subject};
-use crate::audit::{AuditEvent, AuditRecord};
+use crate::approvals::Listed;
+use crate::audit::AuditRecord;
+use crate::callers::source::{RecordedSource, Subject};
+use crate::trail::AuditEvent;
 
 /// The name of [`AuditEvent::UsersImported`] in a line.
 const USERS_IMPORTED: &str = "users-imported";
@@ -186,9 +187,10 @@ mod tests {
     use strongroom_values::ids::Timestamp;
 
     use super::*;
-    use crate::access::approvals::request::UserChange;
-    use crate::audit::AuditEvent;
-    use crate::audit::tests::{chain, every_event, reveal};
+    use crate::approvals::Listed;
+    use crate::approvals::request::UserChange;
+    use crate::trail::AuditEvent;
+    use crate::trail::tests::{chain, every_event, reveal};
 
     #[test]
     fn a_stamp_beyond_the_calendar_comes_back() {

@@ -4,13 +4,12 @@ use serde::{Deserialize, Serialize};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{Identity, LogPosition, Timestamp};
 
-use super::AuditEvent;
 use super::lookup::AUDIT_PAGE_MAX;
-use crate::access::credentials::source::RecordedSource;
-use crate::access::disclosure::DenialCause;
-use crate::access::records::denial::Denial;
+use crate::callers::denial::{Denial, DenialCause};
+use crate::callers::source::RecordedSource;
 use crate::state::rows::{number_key, row};
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::state::{self, Rows, RowsExt as _, StateError};
+use crate::trail::AuditEvent;
 
 /// One link of the audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +67,6 @@ impl AuditRecord {
     }
 }
 
-impl crate::state::Unscoped for AuditRecord {}
+impl state::Unscoped for AuditRecord {}
 
 row!(AuditRecord, Audit, |record| number_key(record.sequence));

@@ -3,14 +3,17 @@
 //! | module | contents |
 //! |---|---|
 //! | [`recipients`] | the offline recipients, who can open the keyring without a node |
-//! | [`backup`] | the records of backups and drills |
+//! | [`backup`](crate::backups) | the records of backups and drills |
 //! | [`lineage`] | the clusters that this one was restored from |
 //! | [`lookup`] | reads the rows |
 
-pub mod backup;
+pub(crate) mod feature_level;
+pub(crate) mod keyring;
 pub mod lineage;
 pub mod lookup;
+pub mod members;
 pub mod recipients;
+pub mod reseal;
 
 use std::fmt;
 
@@ -18,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{ClusterId, ClusterName, KeyId, NodeId, Timestamp};
 use uuid::Uuid;
 
+pub use self::lookup::{cluster, departed, has_departed, keyring, node, nodes, resealing};
 use crate::state::rows::{ONLY_ROW, number_key, row};
 
 /// Most nodes registered in the life of a cluster, including those that left.
@@ -32,7 +36,7 @@ pub struct ClusterRecord {
     pub name: ClusterName,
     /// When the cluster was initialised.
     pub created_at: Timestamp,
-    /// The offline recipient that `init` was given. [`recipients::OfflineRecipients`] has the current ones.
+    /// The offline recipient that `init` was given. [`recipients::OfflineRecipients`](recipients::OfflineRecipients) has the current ones.
     pub offline_recipient: String,
     /// `dev` or `demo` has created it, so it needs no limit on reveals.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -5,10 +5,9 @@ use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
 use super::findings::{Finding, findings_with_errors};
 use super::verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
-use crate::access::MachineAccess;
-use crate::compliance::agent_record::OtherReport;
-use crate::machines::reported::StateAt;
-use crate::machines::reported::facts::DeviceError;
+use crate::computers::MachineAccess;
+use crate::computers::devices::agent_record::OtherReport;
+use crate::computers::reported::{DeviceError, StateAt};
 
 /// The verdict and the findings that reports give. `evidence` has the stored report, whose agent has reported `errors` too.
 /// `is_doubted` says that its device is unverified.

@@ -9,10 +9,10 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::words::FindingKind;
 
 use super::verdict::{Evidence, is_longer_than};
-use crate::access::MachineAccess;
+use crate::computers::MachineAccess;
+use crate::computers::reported::DeviceError;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
-use crate::machines::reported::facts::DeviceError;
 
 /// A finding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -12,16 +12,15 @@ use strongroom_values::secrets::SecretKind;
 use strongroom_values::typed::letters;
 use strongroom_values::words::{MachineType, Protection, VolumeKind};
 
-use super::CompliancePolicy;
-use crate::access::{self, MachineAccess};
+use super::{CompliancePolicy, policy};
 use crate::compliance::groups::{GroupSettings, deciding_group};
 use crate::compliance::policy::asks_for_pin;
+use crate::computers::inventory::InventoryRecord;
+use crate::computers::reported::{ComplianceRecord, MachineReport, VolumeState};
+use crate::computers::{self, MachineAccess};
 use crate::keys::rotation::{MachineKeyState, recent_keys_of};
-use crate::machines::inventory::InventoryRecord;
-use crate::machines::reported::{ComplianceRecord, MachineReport, VolumeState};
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
-use crate::{compliance, machines};
 
 const NO_DRIVES: DriveSetting<bool> = DriveSetting { os: false, fixed: false, removable: false };
 
@@ -72,12 +71,12 @@ impl ModeSubject {
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn read(rows: &dyn Rows, id: &MachineId, called: &MachineId) -> Result<Self, StateError> {
-        let (imported, access) = (machines::lookup::inventory(rows, id)?, access::lookup::access(rows, id)?);
+        let (imported, access) = (computers::inventory(rows, id)?, computers::access(rows, id)?);
         let subject = Self::listed(id, called, imported.as_ref(), access.as_ref());
         if !subject.may_wait {
             return Ok(subject);
         }
-        let record = machines::lookup::compliance(rows, id)?;
+        let record = computers::compliance(rows, id)?;
         Ok(subject.reported(record.as_ref(), Self::is_mac(&recent_keys_of(rows, id)?, record.as_ref())))
     }
 
@@ -220,7 +219,7 @@ impl CompliancePolicy {
     }
 
     /// The mode and the other settings of a computer that is in exactly these `groups`.
-    fn settings_in(&self, groups: &[&GroupSettings]) -> (AgentMode, compliance::CompliancePolicy) {
+    fn settings_in(&self, groups: &[&GroupSettings]) -> (AgentMode, policy::CompliancePolicy) {
         let mut policy = self.for_groups(groups);
         let mode = match self.may_change_in(groups) {
             Some(MayChange::Nothing) => AgentMode::Report,

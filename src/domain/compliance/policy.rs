@@ -11,7 +11,8 @@ use strongroom_values::requirements::{DriveSetting, MayChange};
 use strongroom_values::words::{Cipher, Protector, VolumeKind};
 
 use super::groups::{self, GroupSettings};
-use crate::machines::reported::codes::Code;
+use crate::computers::reported::codes::Code;
+use crate::policy::document;
 use crate::state::StateError;
 use crate::state::rows::{ONLY_ROW, row};
 
@@ -107,7 +108,7 @@ impl CompliancePolicy {
     /// # Errors
     /// [`Invalid`] with the path of the setting that is wrong.
     pub fn from_json(text: &str) -> Result<Self, Invalid> {
-        let policy: Self = crate::policy::document::read(text, POLICY_MAX_BYTES)?;
+        let policy: Self = document::read(text, POLICY_MAX_BYTES)?;
         policy.check().map(|()| policy)
     }
 

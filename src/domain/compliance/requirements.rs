@@ -5,9 +5,9 @@ use strongroom_values::requirements::{MayChange, Requirements};
 
 use super::lookup;
 use super::policy::CompliancePolicy;
-use crate::cluster;
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
+use crate::{cluster, computers};
 
 impl CompliancePolicy {
     /// The requirements for `machine` at the time `at`, and the group whose settings apply. The machine need not
@@ -35,10 +35,11 @@ impl CompliancePolicy {
             ..
         } = self.for_machine(|| targets.clone()).into_owned();
         let may_change = self.may_change(&targets);
-        let is_exempt = lookup::exemption(rows, machine)?.is_some_and(|known| known.in_force(at).is_some());
+        let is_exempt =
+            computers::exemption(rows, machine)?.is_some_and(|known| known.in_force(at).is_some());
         if organisation.is_empty() {
             organisation =
-                cluster::lookup::cluster(rows)?.map(|cluster| cluster.name.to_string()).unwrap_or_default();
+                cluster::cluster(rows)?.map(|cluster| cluster.name.to_string()).unwrap_or_default();
         }
         let requirements = Requirements {
             enforce: may_change.map_or(enforce, |may| may == MayChange::Everything),

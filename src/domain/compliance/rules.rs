@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::Timestamp;
 
 use super::lookup::compliance_policy_record;
-use super::sender::RevokedKeys;
 use super::{CompliancePolicy, CompliancePolicyRecord};
+use crate::enrolment::RevokedKeys;
+use crate::policy;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{MachinePatterns, PatternTargets, is_of_people};
 use crate::state::rows::{number_key, row};
@@ -169,7 +170,7 @@ impl StoredPolicy {
 
     /// Reads the present one.
     pub fn read(rows: &dyn Rows) -> Result<Self, StateError> {
-        Ok(Self::of(compliance_policy_record(rows)?.as_ref(), &*crate::policy::in_force(rows)?))
+        Ok(Self::of(compliance_policy_record(rows)?.as_ref(), &*policy::in_force(rows)?))
     }
 
     fn prepare(&self) -> Result<PolicyInForce, StateError> {

@@ -22,12 +22,11 @@ use strongroom_values::words::{
     Cipher, Conversion, Enforcement, Protection, Protector, ReasonKind, Status, VolumeKind,
 };
 
-use super::exemption::Exemption;
 use super::policy::{CompliancePolicy, asks_for_pin};
+use crate::computers::exemption::Exemption;
+use crate::computers::reported::codes::Code;
+use crate::computers::reported::{MachineState, StateAt, VolumeState};
 use crate::keys::KeyRecord;
-use crate::machines::reported::codes::Code;
-use crate::machines::reported::state::{MachineState, VolumeState};
-use crate::machines::reported::state_at::StateAt;
 
 /// Everything that a verdict or a finding depends on.
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +37,7 @@ pub struct Evidence<'a> {
     pub policy: &'a CompliancePolicy,
     /// The state of the machine at that time.
     pub state_at: &'a StateAt,
-    /// Whether the machine [runs our agent](crate::machines::reported::MachineReport::is_from_own_agent).
+    /// Whether the machine [runs our agent](crate::computers::reported::MachineReport::is_from_own_agent).
     pub has_own_agent: bool,
     /// Whether the device that sent the report is revoked.
     pub is_revoked: bool,

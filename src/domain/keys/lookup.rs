@@ -1,6 +1,6 @@
 //! Reads the rows of keys. Each function fails only if the storage does.
 
-use strongroom_values::ids::KeyId;
+use strongroom_values::ids::{KeyId, Timestamp};
 
 use super::{KeyHistory, KeyOrigin, KeyRecord};
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -26,4 +26,9 @@ pub fn origin(rows: &dyn Rows, id: KeyId) -> Result<Option<KeyOrigin>, StateErro
 /// The keys after `after` (`None` for all), in the order of ids; at most `limit` of them.
 pub fn keys_after(rows: &dyn Rows, after: Option<KeyId>, limit: usize) -> Result<Vec<KeyRecord>, StateError> {
     rows.rows(&[], after.map(|id| id.row_key()).as_deref(), limit)
+}
+
+/// When a key was created, if an import gave a date; otherwise when it was escrowed.
+pub(crate) fn made_at(rows: &dyn Rows, key: &KeyRecord) -> Result<Timestamp, StateError> {
+    Ok(origin(rows, key.id)?.map_or(key.escrowed_at, |origin| origin.made_at.min(key.escrowed_at)))
 }

@@ -10,6 +10,7 @@
 //! | [`lookup`] | reads the rows |
 
 pub mod lookup;
+pub mod past;
 pub mod prefix;
 pub mod rotation;
 pub mod sealer;
@@ -21,6 +22,7 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
 
+pub use self::lookup::{FIND_ROWS_MAX, history, key, keys_after, origin};
 use crate::state::rows::{joined, row, terminated};
 
 /// Most keys of one machine that an escrow reads. Beyond that, the oldest are [archived](OlderKey).
@@ -146,3 +148,17 @@ row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number), of machi
 row!(KeyHistory, KeyHistory, |history| history.key_id.row_key());
 row!(KeyOrigin, KeyOrigin, |origin| origin.key_id.row_key());
 row!(KeyRecord, Key, |key| key.id.row_key(), of machine);
+
+/// Whether the volume's name, such as `D:`, shows that it is not a system drive.
+pub fn is_data_drive(volume: &VolumeId) -> bool {
+    let name = volume.folded();
+    name.starts_with(VolumeId::DATA_PREFIX) || (name.len() == 2 && name.ends_with(':') && name != "C:")
+}
+
+pub(crate) fn is_in_use(key: &KeyRecord) -> bool {
+    key.kind.opens_volume() && matches!(key.state, KeyState::Active | KeyState::Disclosed)
+}
+
+/// Most sealed bytes of one command: enough for the largest secret with its package, and a quarter of the
+/// largest command.
+pub const ESCROWS_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;

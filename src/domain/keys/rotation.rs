@@ -19,9 +19,8 @@ use strongroom_values::ids::{KeyId, MachineId, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::order::Order as _;
 
-use super::lookup::{self, FIND_ROWS_MAX};
-use super::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey, OlderKey};
-use crate::machines::MachineRecord;
+use super::{FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey, OlderKey, lookup};
+use crate::computers::MachineRecord;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most pending keys of one volume and kind. A device that never confirms leaves them behind. Beyond the
@@ -82,17 +81,6 @@ impl MachineKeyState {
         })
     }
 
-    /// Since when the device must replace this key: a person saw it, and no other key was confirmed since.
-    /// `machine` has the time for keys that were revealed before the cluster recorded it with the key.
-    pub fn owes_since(&self, machine: &MachineRecord) -> Option<Timestamp> {
-        let Self { key, history } = self;
-        if history.replaced_by.is_some() || key.state.is_disputed_or_withdrawn() {
-            return None;
-        }
-        let of_old = || machine.rotation_owed_since.filter(|_| key.state == KeyState::Disclosed);
-        history.disclosed_at.or_else(of_old)
-    }
-
     /// Whether a confirmation of this key retires `other`, if both are of one volume.
     pub fn follows(&self, other: &Self) -> bool {
         let (new, old) = (&self.key, &other.key);
@@ -101,40 +89,6 @@ impl MachineKeyState {
             && other.history.replaced_by.is_none()
             && !(old.state.is_disputed_or_withdrawn() || new.state.is_disputed_or_withdrawn())
     }
-}
-
-/// The answer to a device that asks whether it owes a rotation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RotationStatus {
-    /// Since when the machine owes a rotation; `None` if it owes none.
-    pub owed_since: Option<Timestamp>,
-    /// The keys that the device must replace, each with the time since when, and the pending keys.
-    pub keys: Vec<(KeyRecord, Option<Timestamp>)>,
-}
-
-/// The rotation status of `machine`.
-///
-/// # Errors
-/// [`StateError`] if the storage fails.
-pub fn status(rows: &dyn Rows, machine: &MachineRecord) -> Result<RotationStatus, StateError> {
-    status_with(rows, machine, &[])
-}
-
-/// As [`status`], and also with those of the keys `named` that `machine` has.
-///
-/// # Errors
-/// [`StateError`] if the storage fails.
-pub fn status_with(
-    rows: &dyn Rows,
-    machine: &MachineRecord,
-    named: &[KeyId],
-) -> Result<RotationStatus, StateError> {
-    let keys = keys_of(rows, machine)?.into_iter().filter_map(|known| {
-        let owes = known.owes_since(machine);
-        (owes.is_some() || known.key.state == KeyState::Pending || named.contains(&known.key.id))
-            .then_some((known.key, owes))
-    });
-    Ok(RotationStatus { owed_since: machine.rotation_owed_since, keys: keys.collect() })
 }
 
 /// The keys of `machine` that may still open something, in the order of their ids. Keys that are [archived](OlderKey),

@@ -34,7 +34,7 @@ pub struct Resealed {
 pub enum Sealing {
     /// All of them are sealed for their next places.
     Done(Vec<Resealed>),
-    /// None is sealed now. The command ends as [unfinished](crate::command::Reply::Unfinished), and is sent again.
+    /// None is sealed now. The command ends as [unfinished](crate::dispatch::Reply::Unfinished), and is sent again.
     Later,
     /// This one does not open.
     Unreadable(KeyId),

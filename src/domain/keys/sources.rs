@@ -1,7 +1,7 @@
 //! Where keys came from, and which of them have the same secret. Corrections rest on these rows.
 
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, VolumeId};
+use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp, VolumeId};
 use strongroom_values::sealed::Fingerprint;
 
 use crate::state::rows::row;
@@ -68,23 +68,6 @@ pub enum Withdrawal {
     Overruled(RequestId),
     /// This import was the last that is known to name it, and was undone. The next import of the key brings it back.
     Undone(RequestId),
-}
-
-/// An import.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ImportLog {
-    /// Its id.
-    pub id: RequestId,
-    /// The importer.
-    pub by: Identity,
-    /// Its first command.
-    pub began_at: Timestamp,
-    /// The keys that it added.
-    pub keys: u64,
-    /// The machines about which it said something new.
-    pub machines: u64,
-    /// When it was undone.
-    pub undone_at: Option<Timestamp>,
 }
 
 impl SecretRecord {
@@ -203,7 +186,5 @@ impl KeySources {
 fn ruling_of<'a>(mut claims: impl Iterator<Item = &'a KeyClaim> + Clone) -> Option<&'a KeyClaim> {
     claims.clone().filter(|claim| claim.overrules).last().or_else(|| claims.next())
 }
-
-row!(ImportLog, Import, |import| import.id.row_key());
 row!(KeySources, KeySources, |sources| sources.key_id.row_key());
 row!(SecretRecord, Secret, |secret| secret.fingerprint.0.to_vec());

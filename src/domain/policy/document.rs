@@ -14,9 +14,9 @@ use strongroom_values::secrets::SecretKind;
 use wildmatch::WildMatchPattern;
 
 use super::retention::Retention;
-pub use super::users::UserRules;
+use super::users::UserRules;
 use super::{Domains, patterns, ticket};
-use crate::policy::is_second;
+use crate::callers::{self, is_second};
 use crate::state::StateError;
 
 /// Longest policy as JSON, in bytes: each change stores it in an audit record.
@@ -306,7 +306,8 @@ impl Policy {
             return Ok(());
         } else if !is_second(by, person) {
             "you cannot approve your own request. Ask another approver".to_owned()
-        } else if !super::allows(role, super::Operation::Approve) || !self.approval.approvers.contains(&role)
+        } else if !callers::allows(role, callers::Operation::Approve)
+            || !self.approval.approvers.contains(&role)
         {
             format!(
                 "the policy does not list the role {role} among the approvers of key requests. `strongroom \
@@ -350,7 +351,7 @@ impl Reasons {
         Ok(())
     }
 
-    /// Checks that `reason` is accepted. It may end with a [`ticket`].
+    /// Checks that `reason` is accepted. It may end with a [`ticket`](super::ticket).
     ///
     /// # Errors
     /// [`Invalid`] for the field `reason`, with the accepted ones.
@@ -402,7 +403,7 @@ impl ApprovalRule {
                 "No computer group has this name. Correct the name, or add the group to policy.groups.";
             return Err(Invalid::new(format!("policy.approval.groups[{index}]"), expected));
         }
-        let can = |role: &Role| super::allows(*role, super::Operation::Approve);
+        let can = |role: &Role| callers::allows(*role, callers::Operation::Approve);
         if self.approvers.is_empty() || !self.approvers.iter().all(can) {
             let can: Vec<&str> =
                 Role::ALL.iter().filter(|role| can(role)).map(|role| role.as_str()).collect();

@@ -5,9 +5,10 @@ use std::sync::{Arc, OnceLock};
 use serde::{Deserialize, Serialize, Serializer, ser};
 
 use super::PolicyRecord;
-use super::document::{Policy, UserRules};
+use super::document::Policy;
 use super::domains::Domains;
 use super::patterns::PatternSet;
+use super::users::UserRules;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, RowsExt as _, StateError};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::PolicyRecord;
 use super::document::Policy;
+use super::{PolicyRecord, in_force};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -19,5 +19,5 @@ pub fn policy_version(rows: &dyn Rows) -> Result<u64, StateError> {
 
 /// The policy of reveals in force.
 pub fn policy(rows: &dyn Rows) -> Result<Policy, StateError> {
-    super::in_force(rows).map(Arc::unwrap_or_clone)
+    in_force::in_force(rows).map(Arc::unwrap_or_clone)
 }

@@ -158,6 +158,8 @@ fn in_both(own: &[String], other: &[String]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::policy::document::Policy;
+    use crate::policy::users::NEVER_MAX;
 
     fn policy(json: &str) -> Policy {
         Policy::from_json(json).unwrap()

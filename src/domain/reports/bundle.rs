@@ -3,19 +3,17 @@
 
 use strongroom_values::sealed::{Fingerprint, Sealed};
 
-use super::lookup;
-use crate::access::MachineAccess;
-use crate::access::credentials::scope::Members;
-use crate::compliance::Exemption;
-use crate::compliance::agent_record::AgentRecord;
 use crate::compliance::mode::ModeSubject;
-use crate::compliance::past::MachinePast;
+use crate::computers::devices::agent_record::AgentRecord;
+use crate::computers::exemption::Exemption;
+use crate::computers::inventory::InventoryRecord;
+use crate::computers::past::MachinePast;
+use crate::computers::reported::history::CHANGES_MAX;
+use crate::computers::reported::{ComplianceChange, ComplianceRecord, LastContact};
+use crate::computers::scope::Members;
+use crate::computers::{self, MachineAccess, MachineRecord};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::{MachineKeyState, all_keys_of};
-use crate::machines::MachineRecord;
-use crate::machines::inventory::InventoryRecord;
-use crate::machines::reported::history::CHANGES_MAX;
-use crate::machines::reported::{ComplianceChange, ComplianceRecord, LastContact};
 use crate::policy::patterns::PatternTargets;
 use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -38,7 +36,7 @@ pub struct Bundle {
     /// The keys in the order of their ids, [without their secrets](without_secrets).
     pub keys: Vec<MachineKeyState>,
     /// The changes of state, oldest first. For a report on the past, those
-    /// [around](crate::machines::reported::history::around) that time are enough.
+    /// [around](crate::computers::reported::history::around) that time are enough.
     pub changes: Vec<ComplianceChange>,
     /// What is known of its agent and its recoveries.
     pub agent: Option<AgentRecord>,
@@ -56,11 +54,11 @@ impl Bundle {
         let keys = keys.map(|known| MachineKeyState { key: without_secrets(known.key), ..known });
         let id = &machine.id;
         let bundle = Self {
-            access: lookup::access(rows, id)?,
-            contact: lookup::last_contact(rows, id)?,
-            inventory: lookup::inventory(rows, id)?,
+            access: computers::access(rows, id)?,
+            contact: computers::last_contact(rows, id)?,
+            inventory: computers::inventory(rows, id)?,
             compliance: rows.row(&id.row_key())?,
-            exemption: lookup::exemption(rows, id)?,
+            exemption: computers::exemption(rows, id)?,
             keys: keys.collect(),
             changes: rows.rows(&ComplianceChange::prefix(id), None, CHANGES_MAX)?,
             agent: AgentRecord::read(rows, &id.row_key())?,

@@ -13,8 +13,8 @@ use super::judged::JudgedMachine;
 use super::kept::mark::Mark;
 use super::{Bundle, MachineFilter, MachineQuery, ReportKind};
 use crate::compliance::{Finding, ReportRules, Verdict};
+use crate::computers::reported::MachineState;
 use crate::keys::KeyRecord;
-use crate::machines::reported::MachineState;
 
 /// How many weeks the trend of the fleet goes back.
 pub const TREND_WEEKS: u64 = 12;

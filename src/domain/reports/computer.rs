@@ -8,7 +8,7 @@ use strongroom_values::words::VolumeKind;
 use super::judged::{JudgedMachine, short_reason};
 use super::row::{Cell, Column, columns};
 use crate::compliance::Reason;
-use crate::machines::reported::VolumeState;
+use crate::computers::reported::VolumeState;
 
 columns! {
     /// The columns that describe the machine.

@@ -5,10 +5,10 @@ use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 
 use super::Bundle;
-use crate::access::records::devices::Sender;
-use crate::compliance::Exemption;
-use crate::compliance::agent_record::OtherReport;
-use crate::compliance::past::{Fact, FactKind, Users};
+use crate::computers::devices::Sender;
+use crate::computers::devices::agent_record::OtherReport;
+use crate::computers::exemption::Exemption;
+use crate::computers::past::{Fact, FactKind, Users};
 use crate::policy::patterns::{PatternTargets, units};
 
 /// The value in the variant `$kind` of the former fact, or else `$present`.

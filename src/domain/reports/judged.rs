@@ -7,22 +7,20 @@ use strongroom_values::inventory::Description;
 use strongroom_values::key_state::KeyState;
 use strongroom_values::words::{FindingKind, ReasonKind, VolumeKind};
 
-use super::query::{MachineFilter, MachineQuery};
-use super::row::Cell;
-use crate::compliance::agent_record::{AgentRecord, OtherReport};
 use crate::compliance::findings::{findings_of_keys, findings_with_errors};
-use crate::compliance::past::Users;
 use crate::compliance::policy::asks_for_pin;
 use crate::compliance::rules::{PolicyInForce, ReportRules};
-use crate::compliance::sender::RevokedKeys;
-use crate::compliance::verdict::verdict_without_facts;
-use crate::compliance::{
-    CompliancePolicy, Evidence, Exemption, ExemptionGrant, Finding, KeyFacts, Reason, Verdict, devices,
-    verdict,
-};
+use crate::compliance::verdict::{verdict, verdict_without_facts};
+use crate::compliance::{CompliancePolicy, Evidence, Finding, KeyFacts, Reason, Verdict, self};
+use crate::computers::devices::agent_record::{AgentRecord, OtherReport};
+use crate::computers::exemption::{Exemption, ExemptionGrant};
+use crate::computers::past::Users;
+use crate::computers::reported::{ComplianceRecord, DevicePolicy, MachineState, StateAt, VolumeReport};
+use crate::enrolment::RevokedKeys;
 use crate::keys::rotation::MachineKeyState;
-use crate::machines::reported::{ComplianceRecord, DevicePolicy, MachineState, StateAt, VolumeReport};
 use crate::reports::Bundle;
+use super::query::{MachineFilter, MachineQuery};
+use super::row::Cell;
 
 /// A machine with its verdict.
 pub(crate) struct JudgedMachine<'a> {
@@ -79,8 +77,13 @@ impl<'a> JudgedMachine<'a> {
             (None, _) => (verdict_without_facts(&evidence), Vec::new()),
             (Some(_), None) => (verdict(&evidence), findings_with_errors(&evidence, errors)),
             (Some(basis), Some(access)) => {
-                let (worst, findings) =
-                    devices::judge(&evidence, errors, access, basis.is_doubted, &basis.other_reports);
+                let (worst, findings) = compliance::devices::judge(
+                    &evidence,
+                    errors,
+                    access,
+                    basis.is_doubted,
+                    &basis.other_reports,
+                );
                 // Which device had sent which key in the past is not known.
                 (worst, if as_of { findings_with_errors(&evidence, errors) } else { findings })
             }

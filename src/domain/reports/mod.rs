@@ -21,7 +21,7 @@
 //! | [`census`] | a fresh count of the fleet, and the lines of its list |
 //! | [`kept`] | the same, kept up to date |
 //! | [`recovery`] | the report on the audit trail |
-//! | [`lookup`], [`search`] | single rows, keys by id, machine or user, and the forgiving search |
+//! | [`lookup`], [`search`](crate::search) | single rows, keys by id, machine or user, and the forgiving search |
 //! | [`waiting`] | the requests for exemptions that wait for a decision |
 
 pub mod bundle;
@@ -31,14 +31,12 @@ mod condition;
 mod enterprise;
 mod facts;
 mod findings;
-pub(super) mod judged;
+pub(crate) mod judged;
 pub mod kept;
-pub mod lookup;
 mod migration;
 pub mod query;
 pub mod recovery;
 pub mod row;
-pub mod search;
 pub mod waiting;
 
 pub use self::bundle::{Bundle, without_secrets};

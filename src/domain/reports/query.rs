@@ -10,9 +10,9 @@ use wildmatch::WildMatchPattern;
 
 use super::row::Column;
 use super::{computer, enterprise, findings, migration, recovery};
-use crate::access::names::is_same_domain;
 use crate::compliance::Verdict;
 use crate::compliance::policy::DAYS_MAX;
+use crate::computers::names::is_same_domain;
 use crate::policy::Domains;
 
 /// Longest pattern of machines and longest domain in a filter, in bytes.

@@ -6,11 +6,12 @@ use strongroom_values::secrets::SecretKind;
 
 use super::query::RecoveryFilter;
 use super::row::{Cell, columns};
+use crate::audit::AuditRecord;
 use crate::audit::facts::AnsweredBy;
-use crate::audit::query::is_named;
-use crate::audit::whereabouts::machines_of_key;
-use crate::audit::{AuditEvent, AuditRecord};
 use crate::state::{Rows, StateError};
+use crate::trail::AuditEvent;
+use crate::trail::query::is_named;
+use crate::trail::whereabouts::machines_of_key;
 
 columns! {
     /// The columns of the report.

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use strongroom_values::ids::MachineId;
 
-use super::lookup;
-use crate::audit::AuditEvent;
-use crate::audit::query::{Filter, Window};
-use crate::compliance::Exemption;
+use crate::computers::exemption::Exemption;
 use crate::state::{Rows, RowsExt as _, StateError};
+use crate::trail::AuditEvent;
+use crate::trail::query::{Filter, Window};
+use crate::{audit, computers};
 
 /// Most requests that one look reports.
 pub const WAITING_REPORTED_MAX: usize = 100;
@@ -45,7 +45,7 @@ impl WaitingExemptions {
         self.scan(rows)?;
         let (mut waiting, mut decided) = (Vec::new(), Vec::new());
         for machine in &self.candidates {
-            match lookup::exemption(rows, machine)?.filter(|exemption| exemption.request.is_some()) {
+            match computers::exemption(rows, machine)?.filter(|exemption| exemption.request.is_some()) {
                 Some(_) if waiting.len() == WAITING_REPORTED_MAX => break,
                 Some(exemption) => waiting.push(exemption),
                 None => decided.push(machine.clone()),
@@ -58,7 +58,7 @@ impl WaitingExemptions {
     }
 
     fn follow(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
-        let mut window = Window { after: self.followed_to, to: lookup::heads(rows)?.audit.sequence };
+        let mut window = Window { after: self.followed_to, to: audit::heads(rows)?.audit.sequence };
         let is_near = window.to.checked_sub(window.after).is_some_and(|new| new <= FOLLOWED_MAX);
         let mut has_missed = !is_near || window.is_overtaken(rows)?;
         while !has_missed && !window.is_empty() {
@@ -101,12 +101,13 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::access::credentials::source::RecordedSource;
-    use crate::audit::{AuditRecord, Heads};
-    use crate::compliance::ExemptionRequest;
+    use crate::audit::{self, AuditRecord, Heads};
+    use crate::callers::source::RecordedSource;
+    use crate::computers::exemption::{Exemption, ExemptionRequest};
     use crate::state::StateExt as _;
     use crate::state::memory::Memory;
     use crate::testing::identity;
+    use crate::trail::AuditEvent;
 
     fn machine(number: usize) -> MachineId {
         format!("PC-{number:06}").parse().expect("a name")
@@ -124,7 +125,7 @@ mod tests {
     }
 
     fn audit(rows: &mut Memory, event: AuditEvent) {
-        let sequence = lookup::heads(rows).expect("memory").audit.sequence + 1;
+        let sequence = audit::heads(rows).expect("memory").audit.sequence + 1;
         let (by, source) =
             (identity(Role::Helpdesk, "desk1"), RecordedSource { node: 1, address: String::new() });
         let (at, position) = (Timestamp(0), LogPosition::default());

@@ -2,21 +2,21 @@
 //! and stays within a quota.
 
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{
-    ClusterId, DeviceId, KeyId, LogPosition, MachineId, RequestId, Role, Timestamp, UserName,
-};
+use strongroom_values::ids::{ClusterId, LogPosition, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::tally::{DAY_MS, HOUR_MS};
-use strongroom_values::typed::lower;
 
-use super::LostChange;
-use crate::access::credentials::invitations::Invitee;
-use crate::audit::AuditEvent;
+use crate::audit::AuditRecord;
+use crate::audit::decisions::Subject;
+use crate::callers::invitee::Invitee;
 use crate::cluster::ClusterRecord;
+use crate::context::Context;
+use crate::dispatch::Action;
 use crate::state::decision::Decision;
 use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, RowsExt as _, State, StateError, Table};
+use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _, Table};
+use crate::trail::AuditEvent;
 
 /// The total that all old nodes together may hand over to one cluster. It is limited because an old node may be stolen.
 /// Anything more needs the `salvage` command, and therefore the offline identity.
@@ -96,43 +96,6 @@ pub(crate) enum Cost {
     People(u64),
 }
 
-/// A subject for which the cluster stores the time of its last decision. A salvage compares that time with the time of
-/// a lost change.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Subject<'a> {
-    /// This exact change has already been salvaged.
-    Change(&'a LostChange),
-    /// The device with this name was revoked, or the computer was released or purged.
-    Enrolment(&'a MachineId),
-    /// The device was accepted.
-    Device(DeviceId),
-    /// The key was put into use, or moved.
-    Key(KeyId),
-    /// Like [`Self::Key`], but not by an import, because an import never overrules an officer.
-    Filing(KeyId),
-    /// A lost change says that an officer moved the key, so no import may move it. Unlike an officer's real decision,
-    /// this gives nobody access.
-    LostFiling(KeyId),
-    /// A salvage marked the key as disputed, because a lost change had overruled it.
-    LostOverruling(KeyId),
-    /// An officer declared the lost computer found.
-    Loss(&'a MachineId),
-    /// The computer was reactivated.
-    Retirement(&'a MachineId),
-    /// The computer was purged.
-    Purge(&'a MachineId),
-    /// The user was assigned to the computer.
-    Assignment(&'a MachineId, &'a UserName),
-    /// The person was erased.
-    Person(&'a UserName),
-    /// The account was enabled again.
-    Account(&'a UserName),
-    /// A step of the undo of this import was made.
-    Undo(RequestId),
-    /// The source of a salvage has the key on this computer.
-    Home(KeyId, &'a MachineId),
-}
-
 impl HandedOver {
     /// The quota that the current cluster has used.
     pub fn current(rows: &dyn Rows) -> Result<Self, StateError> {
@@ -150,65 +113,6 @@ impl HandedOver {
         };
         *used = used.checked_add(more).filter(|sum| *sum <= max)?;
         Some(self)
-    }
-}
-
-impl<'a> Subject<'a> {
-    /// The subjects that `event` decides about, if a caller in `role` causes it.
-    pub(crate) fn decided_by(event: &'a AuditEvent, role: Role) -> Vec<Self> {
-        use AuditEvent::*;
-        match event {
-            AccountSwitched { name, is_enabled: true } => vec![Self::Account(name)],
-            MachinePurged { machine, .. } => vec![Self::Enrolment(machine), Self::Purge(machine)],
-            DeviceRevoked { machine } | MachineReleased { machine } => {
-                vec![Self::Enrolment(machine)]
-            }
-            DeviceSettled { device, accepted: true, .. } => vec![Self::Device(*device)],
-            KeyStateChanged { state, .. } if state.is_disputed_or_withdrawn() => Vec::new(),
-            KeyStateChanged { key_id, import, .. } | KeyMoved { key_id, import, .. } => [Self::Key(*key_id)]
-                .into_iter()
-                .chain(import.is_none().then_some(Self::Filing(*key_id)))
-                .collect(),
-            // Only an officer's reactivation clears the Lost status, because a thief may have started the computer.
-            MachineReactivated { machine } if role != Role::Officer => vec![Self::Retirement(machine)],
-            MachineReactivated { machine } => vec![Self::Retirement(machine), Self::Loss(machine)],
-            UserAdded { machine, user, .. } => vec![Self::Assignment(machine, user)],
-            PersonForgotten { name, .. } => vec![Self::Person(name)],
-            _ => Vec::new(),
-        }
-    }
-
-    /// When the cluster last decided about it.
-    pub(crate) fn decided_at(self, rows: &dyn Rows) -> Result<Option<Timestamp>, StateError> {
-        Ok(Decision::read(rows, &self.row_key())?.map(|decision| decision.at))
-    }
-
-    pub(crate) fn decide(self, state: &mut dyn State, at: Timestamp) {
-        Decision { at }.put(state, &self.row_key());
-    }
-
-    pub(crate) fn row_key(self) -> [u8; 32] {
-        let start = Decision::key_of_kind;
-        let of = |number, machine: &MachineId| start(number).text(&lower(machine.as_str()));
-        let canonical = match self {
-            Self::Change(change) => start(1).bytes(&change.to_bytes()),
-            // A device may enrol with its domain or without it.
-            Self::Enrolment(machine) => start(2).text(&lower(machine.parts().0)),
-            Self::Device(device) => start(3).uuid(device.0),
-            Self::Key(key) => start(4).uuid(key.0),
-            Self::Loss(machine) => of(5, machine),
-            Self::Retirement(machine) => of(6, machine),
-            Self::Assignment(machine, user) => of(7, machine).text(&user.folded()),
-            Self::Person(user) => start(9).text(&user.folded()),
-            Self::Account(user) => start(10).text(&user.folded()),
-            Self::Undo(import) => start(11).uuid(import.0),
-            Self::Purge(machine) => of(19, machine),
-            Self::Filing(key) => start(22).uuid(key.0),
-            Self::LostFiling(key) => start(23).uuid(key.0),
-            Self::LostOverruling(key) => start(25).uuid(key.0),
-            Self::Home(key, machine) => of(21, machine).uuid(key.0),
-        };
-        canonical.sha256()
     }
 }
 
@@ -244,4 +148,42 @@ pub fn is_ending(event: &AuditEvent) -> bool {
             | AuditEvent::ControlSwitched { is_on: true }
             | AuditEvent::AccountSwitched { is_enabled: false, .. }
     )
+}
+
+/// The decisions in the audit records of one command that matter to a later salvage.
+#[derive(Default)]
+pub(crate) struct Decided {
+    /// The row keys of the [`Subject`]s that were decided.
+    subjects: Vec<[u8; 32]>,
+    has_ending: bool,
+    has_erasure: bool,
+}
+
+impl Decided {
+    pub fn note(&mut self, record: &AuditRecord) {
+        self.subjects
+            .extend(Subject::decided_by(&record.event, record.by.role).into_iter().map(Subject::row_key));
+        self.has_ending |= is_ending(&record.event);
+        self.has_erasure |=
+            matches!(record.event, AuditEvent::MachinePurged { .. } | AuditEvent::PersonForgotten { .. });
+    }
+}
+
+/// Stores the decisions of this command. A salvaged change is not a new decision, so it does not override other lost
+/// changes.
+pub(crate) fn note_decisions(context: &mut Context<'_>) -> Result<(), StateError> {
+    let Decided { subjects, has_ending, has_erasure } = std::mem::take(&mut context.decided);
+    if subjects.is_empty() && !has_ending {
+        return Ok(());
+    }
+    if !matches!(context.command.action, Action::SalvageChanges { .. }) {
+        subjects.iter().for_each(|subject| Decision { at: context.at }.put(context.state, subject));
+    }
+    if has_ending {
+        LastEnding { index: context.position.index }.put(context.state, ONLY_ROW);
+    }
+    if has_erasure {
+        LastErasure::note(context.state, context.position, context.at)?;
+    }
+    Ok(())
 }

@@ -3,25 +3,26 @@
 
 use std::collections::BTreeMap;
 
-use crate::access::ties::account::Account;
-use crate::access::ties::suspension::Suspension;
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{KeyId, MachineId, Role, Timestamp};
 
 use super::moves::MoveReader;
-use super::{Change, KEY_MOVED, KEYS_IN_USE, KEYS_PER_CHANGE_MAX, LostChange, Subject};
-use crate::access::MachineAccess;
-use crate::access::names::{NamedMachine, domain_of, resolve};
-use crate::access::records::assignments::Assignment;
-use crate::access::records::life::RetiredBy;
-
-use crate::access::in_use;
-use crate::audit::{AuditEvent, AuditRecord, lookup};
+use super::{Change, KEY_MOVED, KEYS_IN_USE, KEYS_PER_CHANGE_MAX, LostChange};
+use crate::audit::decisions::Subject;
+use crate::audit::{self, AuditRecord};
+use crate::computers::keys::in_use;
+use crate::computers::life::RetiredBy;
+use crate::computers::names::{NamedMachine, domain_of, resolve};
+use crate::computers::{self, MachineAccess};
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
 use crate::state::rows::number_key;
 use crate::state::{Rows, RowsExt as _, StateError};
+use crate::ties::account::Account;
+use crate::ties::assignments::Assignment;
+use crate::ties::suspension::Suspension;
+use crate::trail::AuditEvent;
 
 /// For each computer ID, the time and chain head of the last audit record of one kind.
 type LastRecords = BTreeMap<MachineId, (Timestamp, ChainHead)>;
@@ -88,7 +89,7 @@ impl MachineReader {
 
     /// The changes of one computer.
     pub fn read(&self, rows: &dyn Rows, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
-        let (heads, machine) = (lookup::heads(rows)?, &access.machine);
+        let (heads, machine) = (audit::heads(rows)?, &access.machine);
         // The cluster may have the last audit record, and still lack what imports and devices reported after it.
         let last = rows.row::<AuditRecord>(&number_key(heads.audit.sequence))?;
         let origin = |at| last.as_ref().is_none_or(|last| at <= last.at).then_some(heads.audit);
@@ -146,7 +147,7 @@ impl MachineReader {
             return Ok(Vec::new());
         }
         // No audit record says that a source has listed a known key.
-        let unrecorded = (lookup::heads(rows)?.last_stamp, None);
+        let unrecorded = (audit::heads(rows)?.last_stamp, None);
         let of_salvage = self.last_protection.map_or(unrecorded, |(at, record)| (at, Some(record)));
         let mut changes = Vec::new();
         for key_id in key_ids(rows, &computer.machine, KEYS_PER_MACHINE_MAX)? {
@@ -277,6 +278,5 @@ fn key_ids(rows: &dyn Rows, machine: &MachineId, limit: usize) -> Result<Vec<Key
 
 /// When the computer that `name` resolves to was first seen.
 pub(super) fn first_seen(rows: &dyn Rows, name: &MachineId) -> Result<Option<Timestamp>, StateError> {
-    Ok(crate::machines::lookup::machine(rows, &resolve(rows, name, "")?.id())?
-        .map(|record| record.first_seen))
+    Ok(computers::machine(rows, &resolve(rows, name, "")?.id())?.map(|record| record.first_seen))
 }

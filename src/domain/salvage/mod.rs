@@ -17,12 +17,15 @@
 //! | `decisions` | what the cluster remembers, so that no change is applied twice or overrides a later decision |
 //! | `revealers` | who can get a key from a state |
 
-mod decisions;
+pub(crate) mod decisions;
+pub mod keys;
 mod machines;
 mod moves;
 mod needs;
 mod read;
+pub(crate) mod repeat;
 mod revealers;
+pub mod unapplied;
 
 use std::fmt;
 
@@ -35,19 +38,18 @@ use strongroom_values::ids::{
 };
 use strongroom_values::sealed::Fingerprint;
 
-pub(crate) use self::decisions::{Cost, Subject};
+pub(crate) use self::decisions::Cost;
 pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
 pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
-use crate::access::credentials::enrolment::{DeviceRecord, EnrolmentKeyRecord};
-use crate::access::credentials::invitations::ProfileRecord;
-use crate::access::people::leavers::Disabled;
-use crate::access::records::assignments::Assignment;
-use crate::access::records::key_past::KeyPast;
-use crate::access::records::life::{Loss, RetiredBy};
-use crate::audit::journal::JournalEntry;
-pub use crate::state::decision::Decision;
+use crate::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord};
+use crate::computers::life::{Loss, RetiredBy};
+use crate::keys::past::KeyPast;
+use crate::people::invitations::ProfileRecord;
+use crate::people::leavers::Disabled;
+use crate::reveals::journal::JournalEntry;
+use crate::ties::assignments::Assignment;
 
 /// The maximum number of changes in one command or message.
 pub const CHANGES_PER_ENTRY_MAX: usize = 128;
@@ -180,7 +182,7 @@ pub enum Change {
     /// A computer existed. This precedes the changes that need its record.
     MachinePast { machine: MachineId, domain: String },
     /// A name of a disabled person was released or erased. The time of the change is when the account was marked as
-    /// disabled. See [`FormerHolder`](crate::access::people::leavers::FormerHolder).
+    /// disabled. See [`FormerHolder`](crate::people::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
     /// After a reactivation, rename or merge, an active computer has these keys. A salvage only protects them from a
     /// purge. With `is_lasting`, the protection outlasts any retirement, because the next import may retire the

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::sealed::Fingerprint;
 
 use super::{Change, LostChange};
-use crate::access::approvals::need::ApprovalPatterns;
-use crate::access::computer::Computer;
-use crate::access::records::key_past::KeyPast;
+use crate::computers::{self, Computer};
 use crate::keys::KeyRecord;
+use crate::keys::past::KeyPast;
+use crate::policy;
+use crate::policy::approval_patterns::ApprovalPatterns;
 use crate::policy::patterns::is_of_people;
 use crate::state::keyed::KeyedRow;
 use crate::state::{Rows, StateError, Table};
-use crate::{access, machines, policy};
 
 /// The [`KeyPast`] of a secret that the cluster lacks, stored by fingerprint. It is attached to the key when the key is
 /// salvaged.
@@ -51,14 +51,14 @@ pub fn needs_of<'k>(
     rows: &dyn Rows,
     keys: impl IntoIterator<Item = &'k KeyRecord>,
 ) -> Result<Vec<LostChange>, StateError> {
-    let policy = policy::lookup::policy(rows)?;
+    let policy = policy::policy(rows)?;
     let (demands, mut changes) = (ApprovalPatterns::of(&policy), Vec::new());
     for key in keys {
         let mut past = KeyPast::of(rows, key.id)?;
         past.was_lost |=
-            access::lookup::access(rows, &key.machine)?.is_some_and(|access| access.life.loss.is_some());
+            computers::access(rows, &key.machine)?.is_some_and(|access| access.life.loss.is_some());
         if !demands.is_empty()
-            && let Some(machine) = machines::lookup::machine(rows, &key.machine)?
+            && let Some(machine) = computers::machine(rows, &key.machine)?
         {
             demands.keep(
                 &mut past.patterns,
@@ -76,8 +76,8 @@ pub fn needs_of<'k>(
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn need_of_logged(rows: &dyn Rows, key: &KeyRecord) -> Result<Option<LostChange>, StateError> {
-    let (policy, mut past) = (policy::lookup::policy(rows)?, KeyPast::default());
-    if machines::lookup::machine(rows, &key.machine)?.is_none() {
+    let (policy, mut past) = (policy::policy(rows)?, KeyPast::default());
+    if computers::machine(rows, &key.machine)?.is_none() {
         let of_people = policy.approval_patterns().filter(|pattern| is_of_people(pattern));
         ApprovalPatterns::of(&policy)
             .keep(&mut past.patterns, of_people.map(|pattern| pattern.to_lowercase()));

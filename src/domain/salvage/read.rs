@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::access::records::departures::left_at;
 use data_encoding::HEXLOWER;
 use strongroom_values::certificates::DELTA_MARK;
 use strongroom_values::ids::{JournalPlace, MachineId, RequestId, Timestamp, UserName, person_of};
@@ -15,23 +14,26 @@ use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
 use super::machines::{MachineReader, first_seen};
-use super::{Change, LostChange, RETURNED_PART_BYTES, Subject, moves};
-use crate::access::credentials::enrolment::DeviceRecord;
-use crate::access::credentials::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
-use crate::access::credentials::revocation::{ListPart, ListRecord};
-use crate::access::credentials::source::SessionGeneration;
-use crate::access::names::resolve;
-use crate::access::people::Person;
-use crate::access::people::leavers::{Disabled, FormerHolder, is_staff_disabled};
-use crate::access::records::devices::TrustLevel;
-use crate::access::records::undos::lost_undo;
-use crate::access::{self, MachineAccess, approvals};
-
-use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
-use crate::audit::{AuditEvent, AuditRecord, lookup};
+use super::{Change, LostChange, RETURNED_PART_BYTES, moves};
+use crate::audit::decisions::Subject;
+use crate::audit::{self, AuditRecord};
+use crate::callers::invitee::{Invitee, is_meant};
 use crate::cluster::recipients::OfflineRecipients;
+use crate::computers::devices::TrustLevel;
+use crate::computers::devices::enrolled::DeviceRecord;
+use crate::computers::names::resolve;
+use crate::computers::{self, MachineAccess};
+use crate::import_log::undos::lost_undo;
+use crate::people::Person;
+use crate::people::departures::left_at;
+use crate::people::invitations::{PROFILES_MAX, ProfileRecord};
+use crate::people::leavers::{Disabled, FormerHolder, is_staff_disabled};
+use crate::people::sessions::SessionGeneration;
+use crate::reveals::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
+use crate::revocation::{ListPart, ListRecord};
 use crate::state::{Rows, RowsExt as _, StateError};
-use crate::{cluster, compliance, keys, policy};
+use crate::trail::AuditEvent;
+use crate::{approvals, cluster, compliance, keys, policy};
 
 /// The number of rows that are read at once.
 const PAGE_ROWS: usize = 256;
@@ -86,7 +88,7 @@ impl ChangeReader {
             }
             Cursor::FormerHolders(after) => {
                 let (page, origin) =
-                    (FormerHolder::page(rows, *after, PAGE_ROWS)?, Some(lookup::heads(rows)?.audit));
+                    (FormerHolder::page(rows, *after, PAGE_ROWS)?, Some(audit::heads(rows)?.audit));
                 self.cursor = page
                     .last()
                     .map_or(Cursor::SignOuts(None), |(last, _)| Cursor::FormerHolders(Some(*last)));
@@ -177,10 +179,10 @@ pub fn of_unapplied(
 }
 
 fn of_sign_outs(rows: &dyn Rows, page: Vec<SessionGeneration>) -> Result<Vec<LostChange>, StateError> {
-    let Some(cluster) = cluster::lookup::cluster(rows)?.map(|cluster| cluster.id) else {
+    let Some(cluster) = cluster::cluster(rows)?.map(|cluster| cluster.id) else {
         return Ok(Vec::new());
     };
-    let at = lookup::heads(rows)?.last_stamp;
+    let at = audit::heads(rows)?.last_stamp;
     let changes = page.into_iter().map(|row| Change::SignedOut {
         cluster,
         person: row.person,
@@ -303,7 +305,7 @@ fn of_event(
     at: Timestamp,
 ) -> Result<Option<Change>, StateError> {
     use AuditEvent::*;
-    let access = |machine: &MachineId| access::lookup::access(rows, &resolve(rows, machine, "")?.id());
+    let access = |machine: &MachineId| computers::access(rows, &resolve(rows, machine, "")?.id());
     Ok(match event.clone() {
         ApprovalUsed { approval, .. } => Some(Change::ApprovalUsed { approval }),
         RotationRequested { machine, to_rotate } | UserRemoved { machine, to_rotate, .. } => {
@@ -355,7 +357,7 @@ fn of_event(
             // Leave out keys that a device has escrowed again since the purge.
             let mut keys = Vec::new();
             for id in purged.into_iter().take(super::KEYS_PER_CHANGE_MAX) {
-                keys.extend(keys::lookup::key(rows, id)?.is_none().then_some(id));
+                keys.extend(keys::key(rows, id)?.is_none().then_some(id));
             }
             Some(Change::MachinePurged { machine, keys })
         }
@@ -367,9 +369,9 @@ fn of_event(
         }
         ImportUndone { import } => Some(Change::ImportUndone { import }),
         PolicySet { version, policy } => {
-            (policy::lookup::policy_version(rows)? == version).then_some(Change::PolicySet { policy })
+            (policy::policy_version(rows)? == version).then_some(Change::PolicySet { policy })
         }
-        CompliancePolicySet { version, policy } => compliance::lookup::compliance_policy_record(rows)?
+        CompliancePolicySet { version, policy } => compliance::compliance_policy_record(rows)?
             .filter(|record| record.version == version)
             .map(|_| Change::CompliancePolicySet { policy }),
         _ => None,

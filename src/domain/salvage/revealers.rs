@@ -6,9 +6,10 @@ use std::fmt;
 use serde::Serialize;
 use strongroom_values::ids::Role;
 
-use crate::access::credentials::invitations::{PROFILES_MAX, ProfileRecord, is_meant};
+use crate::callers::invitee::is_meant;
+use crate::callers::{Operation, allows};
 use crate::cluster::recipients::OfflineRecipients;
-use crate::policy::{Operation, allows};
+use crate::people::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The maximum number of people in the text output. The JSON output lists all.

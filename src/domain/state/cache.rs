@@ -191,14 +191,14 @@ impl<S: DerefMut<Target: State>> State for Cached<S> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_values::ids::{Role, Timestamp};
+use strongroom_values::ids::{Role, Timestamp};
 
-    use super::*;
-    use crate::machines::{MachineRecord, UserMachine};
-    use crate::policy::{self, PolicyRecord};
-    use crate::state::memory::{Memory, rows_read};
-    use crate::state::{RowsExt as _, StateExt as _};
-    use crate::testing::identity;
+use crate::computers::{MachineRecord, UserMachine};
+use crate::policy::{PolicyRecord, self};
+use crate::state::memory::{Memory, rows_read};
+use crate::state::{RowsExt as _, StateExt as _};
+use crate::testing::identity;
+use super::*;
 
     fn machine(name: &str, at: u64) -> MachineRecord {
         MachineRecord::first_heard_of(name.parse().unwrap(), Timestamp(at))
@@ -260,7 +260,7 @@ mod tests {
         state.put(&record(7));
         let mut cached = Cached::new(&mut state);
         let first = policy::in_force(&cached).unwrap();
-        assert_eq!(policy::lookup::policy_version(&cached).unwrap(), 1);
+        assert_eq!(policy::policy_version(&cached).unwrap(), 1);
         assert!(std::sync::Arc::ptr_eq(&first, &policy::in_force(&cached).unwrap()));
         cached.put(&record(9));
         assert_eq!(

@@ -184,8 +184,8 @@ fn readable(value: serde_json::Value) -> serde_json::Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machines::UserMachine;
-    use crate::state::StateExt as _;
+    use crate::computers::UserMachine;
+    use crate::state::{StateExt as _, Table};
 
     fn row(user: &str, machine: &str) -> UserMachine {
         UserMachine { user: user.parse().unwrap(), machine: machine.parse().unwrap() }

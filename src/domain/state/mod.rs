@@ -16,7 +16,7 @@
 //! | `memory` | a state in memory, for tests |
 
 pub mod cache;
-pub(crate) mod decision;
+pub mod decision;
 pub mod features;
 pub mod keyed;
 #[cfg(any(test, feature = "testing"))]
@@ -42,7 +42,7 @@ pub trait Row: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
     const IS_CACHED: bool = true;
     /// Its key within the table.
     fn key(&self) -> Vec<u8>;
-    /// The machine that it belongs to. A [scope](crate::access::credentials::scope) without that machine hides it.
+    /// The machine that it belongs to. A [scope](crate::computers::scope) without that machine hides it.
     fn machine(&self) -> Option<&MachineId> {
         None
     }

@@ -4,19 +4,21 @@ use strongroom_values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, R
 use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
-use crate::access::changes::AccessAction;
-use crate::access::credentials::invitations::{
-    INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, KnownAuthority, NodeKeyRecord,
-    ProfileRecord, Seat,
-};
-use crate::access::credentials::source::Credential;
-use crate::audit::{AuditEvent, AuditRecord};
+use crate::audit::AuditRecord;
+use crate::backups::commands::BackupAction;
+use crate::backups::{BackupPoint, RestoreCluster};
+use crate::callers::invitee::{Invitee, Seat};
+use crate::callers::source::Credential;
 use crate::cluster::KeyringRecord;
-use crate::cluster::backup::{BackupPoint, RestoreCluster};
-use crate::command::correction::Correction;
-use crate::command::{Action, AdmitNode, BackupAction, Command, RemoveNode, Reply};
-use crate::state::RowsExt as _;
+use crate::cluster::members::{AdmitNode, RemoveNode};
+use crate::corrections::Correction;
+use crate::dispatch::{AccessAction, Action, Command, Reply};
+use crate::people::invitations::{
+    INVITATIONS_MAX, InvitationAction, InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
+};
+use crate::state::{self, RowsExt as _};
 use crate::testing::{TestReplica, command, day, escrow, identity, keyring, node, reveal};
+use crate::trail::AuditEvent;
 
 fn id(number: u128) -> RequestId {
     RequestId(Uuid::from_u128(number))
@@ -388,7 +390,7 @@ fn invitations_that_have_ended_make_room() {
         cluster.replica.state.required::<InvitationRecord>(&id(0).row_key()).unwrap()
     };
     for number in 1..INVITATIONS_MAX as u128 {
-        crate::state::StateExt::put(
+        state::StateExt::put(
             &mut cluster.replica.state,
             &InvitationRecord { id: id(number), ..template.clone() },
         );

@@ -4,16 +4,18 @@ use strongroom_values::ids::{ClusterId, NodeId, Role, Timestamp};
 use strongroom_values::lineage::PREDECESSORS_MAX;
 use uuid::Uuid;
 
-use crate::cluster::KeyringRecord;
-use crate::cluster::backup::{BackupPoint, RestoreCluster};
+use crate::backups::commands::BackupAction;
+use crate::backups::recover::RecoverCluster;
+use crate::backups::{BackupPoint, RestoreCluster};
 use crate::cluster::lineage::{Lineage, may_represent_related_cluster};
-use crate::command::{Action, AdmitNode, BackupAction, RecoverCluster, RemoveNode, Reply};
-use crate::reports::lookup;
+use crate::cluster::members::{AdmitNode, RemoveNode};
+use crate::cluster::{self, KeyringRecord};
+use crate::dispatch::{Action, Reply};
 use crate::testing::{TestReplica, keyring, node};
 
 /// Applies the action that `make` builds around the next keyring, at a time of its own.
 fn change(replica: &mut TestReplica, role: Role, make: impl FnOnce(KeyringRecord) -> Action) {
-    let stored = lookup::keyring(&replica.state).unwrap().unwrap();
+    let stored = cluster::keyring(&replica.state).unwrap().unwrap();
     let next = KeyringRecord {
         current_key_version: stored.current_key_version + 1,
         ..keyring(stored.generation + 1)

@@ -4,8 +4,8 @@ use strongroom_values::ids::{Invalid, RequestId, Timestamp, UserName};
 use strongroom_values::json;
 use strongroom_values::refusal::Refusal;
 
-use crate::access::records::denial::Denial;
-use crate::machines::reported::Code;
+use crate::callers::denial::Denial;
+use crate::computers::reported::Code;
 
 #[test]
 fn a_time_is_displayed_without_its_seconds() {

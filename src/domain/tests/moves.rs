@@ -2,10 +2,10 @@
 
 use strongroom_values::ids::{LogPosition, NodeId, Role};
 
-use crate::audit::AuditRecord;
-use crate::cluster::{KeyringRecord, NodeRecord};
-use crate::command::{Action, AdmitNode, Command, NodePlace, RemoveNode, Reply};
-use crate::reports::lookup;
+use crate::audit::{self, AuditRecord};
+use crate::cluster::members::{AdmitNode, NodePlace, RemoveNode};
+use crate::cluster::{self, KeyringRecord, NodeRecord};
+use crate::dispatch::{Action, Command, Reply};
 use crate::testing::{SameBytes, TestReplica, command, keyring, node, reveal};
 
 impl TestReplica {
@@ -20,15 +20,15 @@ impl TestReplica {
 #[test]
 fn a_move_changes_only_the_place_and_is_audited_once() {
     let mut replica = TestReplica::new();
-    let before = lookup::node(&replica.state, 1).unwrap().unwrap();
-    let audited = lookup::heads(&replica.state).unwrap().audit.sequence;
+    let before = cluster::node(&replica.state, 1).unwrap().unwrap();
+    let audited = audit::heads(&replica.state).unwrap().audit.sequence;
     // The same place under another request, and then a late retry of the first request.
     for (request, address) in [(1, "new:1"), (2, "new:1"), (3, "new:2"), (1, "new:1")] {
         assert_eq!(replica.move_node(request, Role::Node, 1, address), Reply::Noted);
     }
     let [peer_address, api_address, zone] = ["new:2", "new:7420", "east"].map(str::to_owned);
     assert_eq!(
-        lookup::node(&replica.state, 1).unwrap(),
+        cluster::node(&replica.state, 1).unwrap(),
         Some(NodeRecord { peer_address, api_address, zone, ..before })
     );
     let records = AuditRecord::after(&replica.state, audited, 9).unwrap();
@@ -53,7 +53,7 @@ fn only_a_node_moves_a_member() {
         ),
         Reply::NodeRemoved
     );
-    let before = lookup::nodes(&replica.state).unwrap();
+    let before = cluster::nodes(&replica.state).unwrap();
     for (request, role, id, address) in [
         (2, Role::Operator, 1, "new:1"),
         (3, Role::Node, 2, "new:1"),
@@ -62,5 +62,5 @@ fn only_a_node_moves_a_member() {
     ] {
         assert!(matches!(replica.move_node(request, role, id, address), Reply::Refused(_)), "{request}");
     }
-    assert_eq!(lookup::nodes(&replica.state).unwrap(), before);
+    assert_eq!(cluster::nodes(&replica.state).unwrap(), before);
 }

@@ -3,13 +3,13 @@
 use strongroom_values::ids::{Role, Timestamp};
 use strongroom_values::refusal::Refusal;
 
-use crate::access::credentials::source::SignInWay;
-use crate::apply::SIGN_INS_PER_HOUR_MAX;
-use crate::audit::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord, is_event};
-use crate::audit::{AuditEvent, AuditRecord};
-use crate::command::{Action, NoteSignIn, Reply};
-use crate::reports::lookup;
+use crate::audit::{self, AuditRecord};
+use crate::dispatch::{Action, Reply};
+use crate::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord};
+use crate::people::sessions::{NoteSignIn, SIGN_INS_PER_HOUR_MAX, SignInWay};
 use crate::testing::{TestReplica, command, day};
+use crate::trail::AuditEvent;
+use crate::trail::event::is_event;
 
 fn register(name: &str) -> Action {
     Action::Notify(NotifyAction::Register(name.to_owned()))
@@ -26,7 +26,7 @@ fn sign_in() -> Action {
 
 impl TestReplica {
     fn newest_record(&self) -> u64 {
-        lookup::heads(&self.state).unwrap().audit.sequence
+        audit::heads(&self.state).unwrap().audit.sequence
     }
 
     fn siem(&self) -> Option<ReceiverRecord> {

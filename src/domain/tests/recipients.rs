@@ -5,11 +5,11 @@ use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
-use crate::cluster::KeyringRecord;
-use crate::cluster::backup::{BackupPoint, RestoreCluster};
+use crate::backups::commands::BackupAction;
+use crate::backups::{BackupPoint, RestoreCluster};
 use crate::cluster::recipients::{OFFLINE_RECIPIENTS_MAX, OfflineRecipients, RecipientChange};
-use crate::command::{Action, BackupAction, Command, Reply};
-use crate::reports::lookup;
+use crate::cluster::{self, KeyringRecord};
+use crate::dispatch::{Action, Command, Reply};
 use crate::testing::{TestReplica, command, identity, keyring, node};
 
 fn add(recipient: &str, keyring: Option<KeyringRecord>) -> Action {
@@ -50,7 +50,7 @@ fn a_recipient_needs_two_people_within_a_week_and_a_keyring_that_follows() {
     for (name, day) in [("ann", 1), ("ANN", 2), ("bob", 8)] {
         assert_eq!(replica.by_officer(name, day, add("age1new", Some(keyring(2)))), Reply::RecipientsChanged);
         assert_eq!(replica.in_use(), ["age1offline"], "{name}");
-        assert_eq!(lookup::keyring(&replica.state).unwrap(), Some(keyring(1)));
+        assert_eq!(cluster::keyring(&replica.state).unwrap(), Some(keyring(1)));
     }
     assert_eq!(replica.by_officer("ann", 9, add("age1new", None)), Reply::Unfinished);
     assert!(is_conflict(&replica.by_officer("ann", 9, add("age1new", Some(keyring(3))))));
@@ -80,7 +80,7 @@ fn a_removal_rotates_once_however_often_it_is_sent_and_leaves_one_recipient() {
         assert_eq!(replica.again(&command(900, Role::Officer, remove(&["age1offline"], keyring))), reply);
     }
     assert_eq!(replica.in_use(), ["age1new"]);
-    assert_eq!(lookup::keyring(&replica.state).unwrap(), Some(rotated(3)));
+    assert_eq!(cluster::keyring(&replica.state).unwrap(), Some(rotated(3)));
 }
 
 #[test]

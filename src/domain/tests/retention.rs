@@ -7,15 +7,17 @@ use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::DAY_MS;
 
 use crate::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, GRACE_DAYS};
-use crate::audit::query::{Filter, Window};
-use crate::audit::{AuditEvent, AuditRecord, follow_stored};
+use crate::audit::{self, AuditRecord};
+use crate::backups::commands::BackupAction;
+use crate::backups::{BackupPoint, RestoreCluster};
 use crate::cluster::KeyringRecord;
-use crate::cluster::backup::{BackupPoint, RestoreCluster};
-use crate::command::{Action, BackupAction, Command, Reply};
-use crate::reports::lookup;
+use crate::dispatch::{Action, Command, Reply};
+use crate::policy;
 use crate::state::StateExt as _;
 use crate::state::rows::number_key;
 use crate::testing::{TestReplica, command, day, keyring, node, reveal};
+use crate::trail::query::{Filter, Window};
+use crate::trail::{AuditEvent, follow_stored};
 
 impl TestReplica {
     /// Leaves so many records on that day.
@@ -31,7 +33,7 @@ impl TestReplica {
 
     fn follow(&self) -> Result<(), BrokenChain> {
         let mut head = ChainHead::default();
-        while head != lookup::heads(&self.state).unwrap().audit {
+        while head != audit::heads(&self.state).unwrap().audit {
             head = follow_stored(&self.state, head).unwrap()?;
         }
         Ok(())
@@ -168,7 +170,7 @@ fn an_empty_retention_is_not_stored() {
     let mut replica = TestReplica::new();
 
     replica.set_policy_on(0, r#"{"retention": {}}"#.to_owned());
-    assert!(!lookup::policy_record(&replica.state).unwrap().unwrap().policy.contains("retention"));
+    assert!(!policy::policy_record(&replica.state).unwrap().unwrap().policy.contains("retention"));
 }
 
 #[test]

@@ -11,7 +11,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
-use strongroom_domain::access::approvals::request::LISTED_MAX;
+use strongroom_domain::approvals::request::LISTED_MAX;
 use strongroom_values::ids::{Invalid, MachineId, UserName};
 use strongroom_values::typed::lower;
 

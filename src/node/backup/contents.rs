@@ -1,14 +1,13 @@
 //! The state in a backup: checked, and read straight from the file. That of an earlier release is read from a
 //! converted copy.
 
-use strongroom_domain::audit;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::state::RowsExt as _;
-use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::{audit, trail};
 use strongroom_store::snapshot::{SnapshotFile, SnapshotRows};
 use strongroom_trail::ChainHead;
 use strongroom_upgrade::is_of_earlier_release;
@@ -54,7 +53,7 @@ impl BackupContents {
         if let Some((copy, _)) = &converted {
             rows = SnapshotRows::open(copy.clone())?;
         }
-        if lookup::feature_level(&rows)? > FeatureLevel::SUPPORTED {
+        if features::feature_level(&rows)? > FeatureLevel::SUPPORTED {
             return Err(BackupError::Newer);
         }
         let cluster: ClusterRecord = rows.required(ONLY_ROW)?;
@@ -66,7 +65,7 @@ impl BackupContents {
         Ok(Self {
             keyring: rows.required(ONLY_ROW)?,
             recipients: OfflineRecipients::in_use(&rows)?,
-            audit: lookup::heads(&rows)?.audit,
+            audit: audit::heads(&rows)?.audit,
             cluster,
             rows,
             backup,
@@ -86,7 +85,7 @@ impl BackupContents {
     pub fn verify_audit_chain(&self) -> Result<(), BackupError> {
         let mut head = ChainHead::default();
         while head != self.audit {
-            head = audit::follow_stored(&self.rows, head)?
+            head = trail::follow_stored(&self.rows, head)?
                 .map_err(|broken| BackupError::Damaged(broken.to_string()))?;
         }
         Ok(())
@@ -116,7 +115,7 @@ impl BackupContents {
     pub(super) fn for_each_key(&self, mut visit: impl FnMut(&KeyRecord)) -> Result<(), BackupError> {
         let mut after: Option<KeyId> = None;
         loop {
-            let page = lookup::keys_after(&self.rows, after, PAGE_KEYS)?;
+            let page = keys::keys_after(&self.rows, after, PAGE_KEYS)?;
             let Some(last) = page.last() else { return Ok(()) };
             after = Some(last.id);
             page.iter().for_each(&mut visit);

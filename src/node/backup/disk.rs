@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use crate::disk::remains::Remains;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
@@ -12,6 +11,7 @@ use strongroom_values::ids::{Identity, Role};
 use tempfile::TempDir;
 
 use super::{Backup, BackupContents, BackupError};
+use crate::disk::remains::Remains;
 use crate::raft::recovery::Survivor;
 use crate::raft::{NodeError, now};
 
@@ -37,7 +37,7 @@ impl DiskState {
                 .to_owned(),
         })?;
         let rows = SnapshotRows::open(snapshot.clone())?;
-        let cluster = lookup::cluster(&rows)?.ok_or(NodeError::NoCluster)?;
+        let cluster = cluster::cluster(&rows)?.ok_or(NodeError::NoCluster)?;
         let owner = DataDir::inspect(data_dir).ok().flatten().and_then(|found| found.owner);
         let node = owner.map_or(0, |owner| owner.node);
         let statement = Manifest {

@@ -4,10 +4,12 @@
 
 use std::path::Path;
 
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{RowsExt as _, Table};
+use strongroom_domain::{audit, trail};
+use strongroom_replication::storage::StorageOptions;
+use strongroom_replication::types::Member;
 use strongroom_store::directory::DataDir;
 use strongroom_store::view::View;
 use strongroom_trail::ChainHead;
@@ -18,8 +20,6 @@ use super::folder::check_space;
 use super::{Backup, BackupContents, BackupError, FirstMember, apart, restore};
 use crate::raft::Node;
 use crate::seal::plugin_of;
-use strongroom_replication::storage::StorageOptions;
-use strongroom_replication::types::Member;
 
 /// Most keys that a drill opens.
 const SAMPLE_KEYS: u64 = 1_000;
@@ -70,7 +70,7 @@ fn compare(restored: &View, node: &Node, sample: &[KeyId], audit: ChainHead) -> 
     for id in sample {
         let key: KeyRecord = restored.required(&id.row_key())?;
         keyring.check_kept(&key)?;
-        if lookup::key(&node.view()?, *id)?.is_none_or(|live| live.fingerprint != key.fingerprint) {
+        if keys::key(&node.view()?, *id)?.is_none_or(|live| live.fingerprint != key.fingerprint) {
             return Err(BackupError::Differs(format!(
                 "key {id} is in the backup, but is missing or different in the cluster. Keep this backup, \
                  and check in the audit trail whether the key was purged"
@@ -78,8 +78,8 @@ fn compare(restored: &View, node: &Node, sample: &[KeyId], audit: ChainHead) -> 
         }
     }
     let live = node.view()?;
-    let has_expired = audit.sequence < lookup::audit_expiry(&live)?.last.sequence;
-    if !has_expired && lookup::audit_head_at(&live, audit.sequence)? != Some(audit) {
+    let has_expired = audit.sequence < audit::audit_expiry(&live)?.last.sequence;
+    if !has_expired && trail::audit_head_at(&live, audit.sequence)? != Some(audit) {
         return Err(BackupError::Differs(format!(
             "audit record {} differs, so the audit trail may have been altered or restored. Keep this \
              backup, and run `strongroom audit verify`",

@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_config::{BackupSettings, Config};
-use strongroom_domain::cluster::backup::DrillOutcome;
-use strongroom_domain::command::{Action, BackupAction, Command, Reply};
+use strongroom_domain::backups::DrillOutcome;
+use strongroom_domain::backups::commands::BackupAction;
+use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_protocol::signed::Manifest;
 use strongroom_protocol::tls::Tls;
 use strongroom_store::staging::discard;

@@ -31,8 +31,9 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::cluster::backup::BackupPoint;
+use strongroom_domain::backups::BackupPoint;
 use strongroom_domain::state::StateError;
+use strongroom_duties::Failure;
 use strongroom_protocol::signed::{Manifest, StatementError};
 use strongroom_protocol::tls::TlsError;
 use strongroom_store::StoreError;
@@ -48,7 +49,6 @@ pub(crate) use self::restore::restore_as;
 pub use self::restore::{FirstMember, restore};
 use crate::raft::NodeError;
 use crate::seal::SealError;
-use strongroom_duties::Failure;
 
 /// Why a backup was not made, or cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -1,9 +1,12 @@
 //! Makes the data directory of a new cluster from a backup. A restore and a drill both do this.
 
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::backups::RestoreCluster;
+use strongroom_domain::backups::commands::BackupAction;
+use strongroom_domain::callers::source::Source;
 use strongroom_domain::cluster::NodeRecord;
-use strongroom_domain::cluster::backup::RestoreCluster;
-use strongroom_domain::command::{Action, BackupAction, Command};
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_replication::storage::{Storage, StorageOptions};
+use strongroom_replication::types::Member;
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::snapshot::SnapshotFile;
@@ -15,8 +18,6 @@ use super::{BackupContents, BackupError};
 use crate::raft::now;
 use crate::raft::recovery::{next_keyring, restored_keyring};
 use crate::seal::Keyring;
-use strongroom_replication::storage::{Storage, StorageOptions};
-use strongroom_replication::types::Member;
 
 /// The only member of a restored cluster.
 pub struct FirstMember {

@@ -12,12 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_config::Period;
-use strongroom_domain::cluster::backup::BackupRecord;
-use strongroom_domain::command::{Action, BackupAction};
+use strongroom_domain::backups::BackupRecord;
+use strongroom_domain::backups::commands::BackupAction;
+use strongroom_domain::dispatch::Action;
 use strongroom_domain::salvage::LastEnding;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};
+use strongroom_duties::{Failure, Next, Schedule, report};
 use strongroom_protocol::signed::Manifest;
 use strongroom_util::error::chain;
 use strongroom_util::mutex::lock;
@@ -26,7 +28,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{BackupError, BackupKeeper, apart};
 use crate::raft::{Consensus, NodeError, now};
-use strongroom_duties::{Failure, Next, Schedule, report};
 
 /// Between two looks at what is in memory.
 const TICK: Duration = Duration::from_millis(500);

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::access::credentials::invitations::NodeKeyRecord;
 use strongroom_domain::cluster::lineage::{Lineage, may_represent_related_cluster};
+use strongroom_domain::people::invitations::NodeKeyRecord;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::number_key;
 use strongroom_protocol::tls::CertificateFacts;

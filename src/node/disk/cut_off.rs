@@ -11,10 +11,10 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::salvage::unapplied::{Unapplied, UnappliedKey};
 use strongroom_domain::salvage::{LostChange, of_unapplied};
 use strongroom_domain::state::{Row, StateError, decode_row};
+use strongroom_domain::{audit, cluster};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::files::{create_dir, entries, remove_durably, unless_gone, write_durably};
@@ -64,7 +64,7 @@ impl CutOff {
         }
         // The cluster may drop the data key before the keys are returned. If the state is unreadable, the
         // cluster's later keyring has to do.
-        let keyring = view.as_ref().ok().and_then(|view| lookup::keyring(view).ok()?);
+        let keyring = view.as_ref().ok().and_then(|view| cluster::keyring(view).ok()?);
         // Entries before `from` that are not applied yet may hold a newer keyring.
         let mut next =
             view.as_ref().map_or(from, |view| view.position().map_or(0, |at| at.index + 1).min(from));
@@ -196,7 +196,7 @@ fn changes_from(
     for entry in log.entries(next, u64::MAX, READ_BYTES) {
         let (position, record) = entry.map_err(StoreError::Log)?;
         if position.index >= from && first.is_none() {
-            first = Some((position, lookup::heads(&trial)?));
+            first = Some((position, audit::heads(&trial)?));
         }
         replay.include(&mut trial, position, &record)?;
     }

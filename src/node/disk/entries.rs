@@ -1,7 +1,7 @@
 //! Reads log entries that were not applied. They may be damaged, or from the disk of an earlier release.
 
 use bytes::Bytes;
-use strongroom_domain::apply::unapplied::{EntryRows, Unapplied};
+use strongroom_domain::salvage::unapplied::{EntryRows, Unapplied};
 use strongroom_domain::state::{Row, Table};
 use strongroom_store::format::Payload;
 use strongroom_store::remains::search_entry;

@@ -11,26 +11,25 @@ use std::iter::Peekable;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use strongroom_domain::compliance::CompliancePolicyRecord;
-use strongroom_domain::compliance::agent_record::AgentRecord;
-use strongroom_domain::compliance::past::MachinePast;
 use strongroom_domain::compliance::rules::{FormerPolicy, ReportRules, StoredPolicy};
-use strongroom_domain::compliance::sender::RevokedKeys;
+use strongroom_domain::computers::devices::agent_record::AgentRecord;
+use strongroom_domain::computers::past::MachinePast;
+use strongroom_domain::computers::reported::ComplianceChange;
+use strongroom_domain::computers::reported::history::AROUND_MAX;
+use strongroom_domain::enrolment::RevokedKeys;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
-use strongroom_domain::machines::reported::ComplianceChange;
-use strongroom_domain::machines::reported::history::AROUND_MAX;
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::{Bundle, without_secrets};
 use strongroom_domain::state::keyed::Keyed;
 use strongroom_domain::state::{StateError, Table};
-use strongroom_values::ids::Timestamp;
-
 use strongroom_store::StoreError;
 use strongroom_store::export::RowSink;
 use strongroom_store::format::record;
 use strongroom_store::spool::sort::{Sorted, Sorter};
 use strongroom_store::spool::{Spool, SpoolFile, SpoolReader, SpoolRecord, SpoolWriter};
+use strongroom_values::ids::Timestamp;
 
 /// The tables for a [`MachineSink`] that reports on a time in the past.
 pub const TABLES_WITH_CHANGES: &[Table] = &[
@@ -106,7 +105,7 @@ impl RowSink for MachineSink {
 }
 
 impl MachineSink {
-    /// An empty sink. Of the changes it takes those [around](strongroom_domain::machines::reported::history::around)
+    /// An empty sink. Of the changes it takes those [around](strongroom_domain::computers::reported::history::around)
     /// `as_of`.
     pub fn new(spool: Spool, as_of: Option<Timestamp>) -> Result<Self, StoreError> {
         Ok(Self {

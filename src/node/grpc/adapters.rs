@@ -2,7 +2,8 @@
 
 use futures_util::TryStreamExt as _;
 use futures_util::future::BoxFuture;
-use strongroom_domain::policy::Operation::{self, *};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::Operation::*;
 use strongroom_protocol::proto;
 use strongroom_protocol::proto::access_service_server::AccessService;
 use strongroom_protocol::proto::audit_service_server::AuditService;

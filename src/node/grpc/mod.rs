@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::callers::{Operation, allows};
 use strongroom_protocol::tls::PeerCertificate;
 use tonic::{Request, Response, Status};
 

@@ -1,10 +1,10 @@
 //! Proves at compile time that the client accepts the largest responses that the rules allow.
 
-use strongroom_domain::access::approvals::many::PAGE_KEYS_MAX;
-use strongroom_domain::access::approvals::request::REQUESTS_MAX;
-use strongroom_domain::machines::USERS_PER_MACHINE_MAX;
+use strongroom_domain::approvals::request::REQUESTS_MAX;
+use strongroom_domain::computers::USERS_PER_MACHINE_MAX;
 use strongroom_domain::policy::document::POLICY_MAX_BYTES;
-use strongroom_domain::reports::lookup::FIND_LIMIT_MAX;
+use strongroom_domain::reveals::many::PAGE_KEYS_MAX;
+use strongroom_domain::search::find::FIND_LIMIT_MAX;
 use strongroom_protocol::metadata::LARGE_RESPONSE_MAX_BYTES;
 use strongroom_values::ids::USER_PART_MAX_BYTES;
 use strongroom_values::secrets::SECRET_MAX_BYTES;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings, WebhookFormat};
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::people::UserNames;
+use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::facts::{AuditOutcome, Facts};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::computers::{self, Computer, MachineAccess};
+use strongroom_domain::keys;
+use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::Timestamp;
 
 use super::bulk::Bulk;
@@ -70,12 +70,12 @@ fn mailboxes(settings: &ReceiverSettings) -> Vec<Option<String>> {
 }
 
 fn machine_of(rows: &dyn Rows, facts: &Facts<'_>) -> Result<Option<MachineAccess>, StateError> {
-    if let Some(machine) = facts.machine.map(|id| lookup::machine(rows, id)).transpose()?.flatten() {
+    if let Some(machine) = facts.machine.map(|id| computers::machine(rows, id)).transpose()?.flatten() {
         return Ok(Some(Computer::read(rows, &machine.id)?.row));
     }
     // The machine was renamed since, or the record names only the key.
-    let key = facts.key_id.map(|id| lookup::key(rows, id)).transpose()?.flatten();
-    match key.map(|key| lookup::machine(rows, &key.machine)).transpose()?.flatten() {
+    let key = facts.key_id.map(|id| keys::key(rows, id)).transpose()?.flatten();
+    match key.map(|key| computers::machine(rows, &key.machine)).transpose()?.flatten() {
         Some(machine) => Ok(Some(Computer::read(rows, &machine.id)?.row)),
         None => Ok(facts.machine.cloned().map(MachineAccess::none)),
     }

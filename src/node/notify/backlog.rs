@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::audit::notify::{GivenUp, ReceiverRecord};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::notify::{GivenUp, ReceiverRecord};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
@@ -31,7 +30,7 @@ impl Backlog {
     /// # Errors
     /// [`StateError`] if the replica cannot be read.
     pub fn read_all(rows: &dyn Rows, at: Timestamp) -> Result<Vec<Self>, StateError> {
-        let newest = lookup::heads(rows)?.audit.sequence;
+        let newest = audit::heads(rows)?.audit.sequence;
         let read = |receiver: ReceiverRecord| {
             let oldest = AuditRecord::after(rows, receiver.position, 1)?.pop();
             let lag = Duration::from_millis(oldest.map_or(0, |record| at.0.saturating_sub(record.at.0)));

@@ -7,12 +7,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use strongroom_domain::access::approvals::request::{Request, RequestedAction};
-use strongroom_domain::access::disclosure::wave::Wave;
+use strongroom_domain::approvals::{Request, RequestedAction};
+use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::compliance::ExemptionRuling;
+use strongroom_domain::computers::exemption::ExemptionRuling;
+use strongroom_domain::reveals::many::wave::Wave;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::{RequestId, Timestamp};
 use strongroom_values::key_state::KeyState;
 

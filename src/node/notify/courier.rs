@@ -5,11 +5,12 @@
 use std::time::Duration;
 
 use strongroom_config::ReceiverSettings;
-use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::audit::notify::{GivenUp, NotifyAction, ReceiverRecord};
-use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::notify::{GivenUp, NotifyAction, ReceiverRecord};
+use strongroom_domain::policy;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_duties::{Failure, Next};
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;
 use tokio::time::{Instant, sleep};
@@ -19,7 +20,6 @@ use super::output::Output;
 use super::queue::{Queue, pause_after};
 use super::{Receiver, audience, bulk};
 use crate::raft::{Node, NodeError, now, on_own_thread, unexpected};
-use strongroom_duties::{Failure, Next};
 
 /// The shortest pause between two looks at the trail.
 const POLL: Duration = Duration::from_millis(500);
@@ -103,7 +103,7 @@ impl Courier {
         let (name, began) = (self.receiver.name.clone(), Instant::now());
         let read = self.node.read_briefly(move |node| {
             let view = node.view()?;
-            Ok((ReceiverRecord::read(&view, &name)?, lookup::heads(&view)?.audit.sequence))
+            Ok((ReceiverRecord::read(&view, &name)?, audit::heads(&view)?.audit.sequence))
         });
         let (Some(ReceiverRecord { position, .. }), newest) = read.await? else {
             self.queue.reset(0);
@@ -221,13 +221,13 @@ impl Batch {
         settings: &ReceiverSettings,
         after: u64,
     ) -> Result<Result<Self, String>, StateError> {
-        let expired = lookup::audit_expiry(rows)?.last.sequence;
+        let expired = audit::audit_expiry(rows)?.last.sequence;
         if after < expired {
             let why = format!("audit records {} to {expired} expired before they were sent", after + 1);
             let given_up = Some(GivenUp { count: expired - after, why });
             return Ok(Ok(Self { last: expired, unsent: Vec::new(), given_up }));
         }
-        let policy = lookup::policy(rows)?;
+        let policy = policy::policy(rows)?;
         // Otherwise a misspelt or renamed group would silence the receiver.
         if let Some(group) = settings.groups.iter().find(|group| !policy.groups.contains_key(*group)) {
             return Ok(Err(format!(
@@ -236,7 +236,7 @@ impl Batch {
             )));
         }
         let (mut batch, mut bytes) = (Self { last: after, unsent: Vec::new(), given_up: None }, 0);
-        for record in AuditRecord::after(rows, after, lookup::AUDIT_PAGE_MAX)? {
+        for record in AuditRecord::after(rows, after, audit::AUDIT_PAGE_MAX)? {
             let messages = audience::messages(rows, &policy, settings, &record)?;
             bytes += messages.iter().map(|message| message.line.len()).sum::<usize>();
             batch.unsent.extend(messages);

@@ -4,13 +4,14 @@
 
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
+use strongroom_domain::approvals;
+use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::compliance::ExemptionRuling;
-use strongroom_domain::compliance::agent_record::RecoveryCause;
+use strongroom_domain::computers::devices::agent_record::RecoveryCause;
+use strongroom_domain::computers::exemption::ExemptionRuling;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::{Identity, RequestId, Timestamp};
 use uuid::Uuid;
 
@@ -133,7 +134,7 @@ impl Message {
         record: &AuditRecord,
     ) -> Result<(), StateError> {
         if let AuditEvent::ApprovalAsked { approval, .. } = &record.event
-            && let Some(request) = lookup::approval(rows, *approval)?
+            && let Some(request) = approvals::reveal_request(rows, *approval)?
             && let Some(why) = ApprovalCause::sentence(&ApprovalCause::of(rows, policy, &request, false))
         {
             self.facts.insert(0, ("Why it needs approval", plain(&why)));

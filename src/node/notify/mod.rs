@@ -30,7 +30,7 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
 use strongroom_config::{Config, ReceiverSettings};
-use strongroom_domain::audit::notify::ReceiverRecord;
+use strongroom_domain::notify::ReceiverRecord;
 use strongroom_protocol::proto::ReceiverTest;
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;

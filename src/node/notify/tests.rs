@@ -4,12 +4,13 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
-use strongroom_domain::audit::notify::NotifyAction;
-use strongroom_domain::audit::{AuditEvent, AuditRecord, line};
-use strongroom_domain::command::Action;
+use strongroom_domain::audit::{self, AuditRecord, line};
+use strongroom_domain::computers::devices::agent_record;
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::notify::NotifyAction;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::reports::lookup;
-use strongroom_domain::testing::{TestReplica, day};
+use strongroom_domain::testing::{self, TestReplica, day};
+use strongroom_domain::trail::{self, AuditEvent, event};
 use strongroom_values::ids::{Role, Timestamp};
 
 use super::courier::Batch;
@@ -21,7 +22,7 @@ const HOSTILE: &str = "<!channel> <at>Ann</at> *now* [click](https://evil.exampl
     {{DATE(2030-01-01T00:00:00Z)}}\r\nBcc: eve@evil.example\r\n.\r\n\u{202e}\"é";
 
 fn records() -> impl Iterator<Item = AuditRecord> {
-    let export = include_str!("../../domain/audit/testdata/export.jsonl");
+    let export = include_str!("../../domain/trail/testdata/export.jsonl");
     export.lines().filter_map(|text| Some(line::read(text).ok()?.0))
 }
 
@@ -76,8 +77,8 @@ fn in_a_chat_text_of_users_is_only_where_nothing_is_formatted() {
 
 #[test]
 fn the_message_about_an_unusual_recovery_names_the_next_step() {
-    use strongroom_domain::audit::AuditEvent;
-    use strongroom_domain::compliance::agent_record::RecoveryCause;
+    use agent_record::RecoveryCause;
+    use trail::AuditEvent;
 
     let event = AuditEvent::UnusualRecovery {
         machine: "PC-7".parse().unwrap(),
@@ -86,10 +87,7 @@ fn the_message_about_an_unusual_recovery_names_the_next_step() {
         group: Some("pilot".to_owned()),
     };
     let message = Message::of(&AuditRecord { event, ..records().next().unwrap() });
-    assert!(
-        message.is_about("unusual-recovery")
-            && strongroom_domain::audit::notify::is_event("unusual-recovery")
-    );
+    assert!(message.is_about("unusual-recovery") && event::is_event("unusual-recovery"));
     let text = webhook::body(WebhookFormat::Slack, &sender(), &message);
     for part in ["PC-7", "the agent changed the drive", "set may_change to nothing for the group pilot"] {
         assert!(text.contains(part), "{text}");
@@ -98,13 +96,13 @@ fn the_message_about_an_unusual_recovery_names_the_next_step() {
 
 #[test]
 fn approvers_are_told_what_waits_and_that_the_control_is_off() {
-    use strongroom_domain::audit::AuditEvent;
-    use strongroom_domain::testing::identity;
     use strongroom_values::ids::RequestId;
+    use testing::identity;
+    use trail::AuditEvent;
 
     let text = |event: AuditEvent, name: &str| {
         let message = Message::of(&AuditRecord { event, ..records().next().unwrap() });
-        assert!(message.is_about(name) && strongroom_domain::audit::notify::is_event(name));
+        assert!(message.is_about(name) && event::is_event(name));
         webhook::body(WebhookFormat::Slack, &sender(), &message)
     };
     let request = RequestId(uuid::Uuid::from_u128(7));
@@ -250,7 +248,7 @@ fn a_filter_also_selects_decisions_without_a_quorum_and_only_machines_of_its_gro
 fn records_that_expire_unsent_and_an_unknown_group_cause_warnings() {
     let mut replica = TestReplica::new();
     replica.apply(Role::Node, Action::Notify(NotifyAction::Register("siem".to_owned())));
-    let began = lookup::heads(&replica.state).unwrap().audit.sequence;
+    let began = audit::heads(&replica.state).unwrap().audit.sequence;
     replica.keep_audit_for(30, 1);
     replica.keep_audit_for(31, 2);
     let warnings =

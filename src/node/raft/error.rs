@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::disk::journal::JournalError;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::reports::lookup::LookupError;
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::search::find::LookupError;
 use strongroom_domain::state::StateError;
+use strongroom_duties::Failure;
 use strongroom_protocol::wording;
 use strongroom_replication::ReplicaError;
+use strongroom_replication::network::PeerError;
 use strongroom_replication::sequencer::WriteError;
 use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
@@ -19,9 +20,8 @@ use strongroom_values::refusal::Refusal;
 use super::admission::clock_skew::Skew;
 use super::membership::{Obstacle, Refused};
 use super::stop_reason::StopReason;
+use crate::disk::journal::JournalError;
 use crate::seal::SealError;
-use strongroom_duties::Failure;
-use strongroom_replication::network::PeerError;
 
 /// A failure of the replicated service.
 #[derive(Debug, thiserror::Error)]

@@ -36,7 +36,7 @@ pub use maintenance::reseal::RotationOrder;
 pub use node::Node;
 pub use observe::{Freshness, PeerView, Vitals};
 pub use stop_reason::StopReason;
-use strongroom_domain::command::Reply;
+use strongroom_domain::dispatch::Reply;
 pub use strongroom_protocol::clock::now;
 pub use strongroom_replication::digest_vote::Agreement;
 pub use strongroom_replication::types::Member;

@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::disk::journal::{JournalStats, OWN_ENTRIES_MAX};
-use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::audit;
+use strongroom_domain::state::features::{self, FeatureLevel};
+use strongroom_duties::DutyStatus;
 use strongroom_protocol::tls::{CertificateKind, Urgency, WebCertificate};
 use strongroom_store::metrics::StateWork;
 use strongroom_values::ids::Timestamp;
 
 use super::admin_http::Admin;
+use crate::disk::journal::{JournalStats, OWN_ENTRIES_MAX};
 use crate::metrics::{Metric, MetricValues, metric_list};
 use crate::notify::Backlog;
 use crate::raft::maintenance::key_check::{CompletePass, Opening};
 use crate::raft::{Agreement, Usage, Vitals};
 use crate::service::health::DISK_FULL_BYTES;
 use crate::service::{Service, now, wire};
-use strongroom_duties::DutyStatus;
 
 /// The values of the label `role`.
 const ROLES: [&str; 5] = ["leader", "follower", "candidate", "learner", "stopped"];
@@ -385,7 +385,7 @@ impl AdminView {
             /// Highest feature level this release supports.
             strongroom_feature_level_supported = u64::from(FeatureLevel::SUPPORTED.0);
             /// Feature level of the cluster, as this replica has it.
-            strongroom_feature_level = lookup::feature_level(&view).ok().map(|level| u64::from(level.0));
+            strongroom_feature_level = features::feature_level(&view).ok().map(|level| u64::from(level.0));
             /// Version of the data key that seals new secrets.
             strongroom_data_key_version = keyring.map(|keyring| u64::from(keyring.key_version));
             /// Keys that the last pass over all keys could not seal under the current data key.
@@ -393,7 +393,7 @@ impl AdminView {
             /// Keys still sealed under older data keys; missing until they are counted.
             strongroom_keys_under_old_data_keys = keyring.and_then(|keyring| keyring.keys_under_old_data_keys);
             /// Number of the newest audit record this replica has.
-            strongroom_audit_sequence = lookup::heads(&view).ok().map(|heads| heads.audit.sequence);
+            strongroom_audit_sequence = audit::heads(&view).ok().map(|heads| heads.audit.sequence);
         }
     }
 }

@@ -11,11 +11,12 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use strongroom_config::{Config, DirectorySettings};
 use strongroom_directory::address_of;
-use strongroom_domain::access::people::Person;
-use strongroom_domain::access::people::accounts::DirectoryRun;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
+use strongroom_domain::directory::lookup::DirectoryRun;
+use strongroom_domain::people::Person;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_duties::{Duties, Failure, Schedule};
 use strongroom_protocol::tls::WebCertificate;
 use strongroom_util::net;
 use strongroom_util::task::spawn_blocking;
@@ -26,7 +27,6 @@ use crate::service::failing::{
     DIRECTORY_IMPORT, NAME_RESOLUTION, PORTAL_CERTIFICATE, SIGN_IN_SETTINGS, START_FILES,
 };
 use crate::service::{Service, now};
-use strongroom_duties::{Duties, Failure, Schedule};
 
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// After this long without a complete import of the directory, it has stopped. A site may run it only once a day.
@@ -153,7 +153,7 @@ fn late_import(last: Timestamp, now: Timestamp) -> Option<String> {
 /// incomplete. A site that turns sign-in off at its existing nodes gets no warning.
 async fn sign_in_settings(service: &Service) -> Result<(), Failure> {
     let id = service.node_id();
-    let is_missing = service.read_state(move |view| match lookup::node(view, id)? {
+    let is_missing = service.read_state(move |view| match cluster::node(view, id)? {
         Some(own) => Ok(Person::any_signed_in_before(view, own.admitted_at)?),
         None => Ok(false),
     });

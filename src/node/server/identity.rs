@@ -2,14 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::disk::remains::Remains;
 use strongroom_config::{Config, IdentityFile};
-use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster::{self, KeyringRecord};
 use strongroom_util::private_file;
 
 use super::ServerError;
+use crate::disk::remains::Remains;
 use crate::raft::NodeError;
 use crate::seal::{Keyring, NodeKey, OfflineIdentity, SealError};
 
@@ -103,9 +102,9 @@ impl StoredKeyring {
     pub fn read(config: &Config) -> Result<Option<Self>, ServerError> {
         let (state, id) = (Remains::read(&config.data_dir)?.state, config.node_id);
         let read = || -> Result<_, NodeError> {
-            let is_member = lookup::node(&state, id)?.is_some() && !lookup::has_departed(&state, id)?;
-            let Some(record) = lookup::keyring(&state)?.filter(|_| is_member) else { return Ok(None) };
-            let nodes = lookup::nodes(&state)?.into_iter().filter(|node| node.id != id);
+            let is_member = cluster::node(&state, id)?.is_some() && !cluster::has_departed(&state, id)?;
+            let Some(record) = cluster::keyring(&state)?.filter(|_| is_member) else { return Ok(None) };
+            let nodes = cluster::nodes(&state)?.into_iter().filter(|node| node.id != id);
             let others = nodes.map(|node| node.recipient).chain(OfflineRecipients::in_use(&state)?).collect();
             Ok(Some(Self { record, others, stand_in: config.data_dir.join(STAND_IN_FILE) }))
         };

@@ -7,7 +7,7 @@ use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
 use strongroom_client::Client;
 use strongroom_config::Config;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::callers::source::Source;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_protocol::tls::ca::{Authority, FileNames, Selector};
 use strongroom_protocol::tls::{Tls, TlsPaths};

@@ -29,12 +29,16 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use strongroom_config::{Config, DirectorySettings, NodeLimits, TrustedProxies};
-use strongroom_domain::access::credentials::source::{Credential, Source};
+use strongroom_domain::callers::source::{Credential, Source};
+use strongroom_domain::cluster::members::Initialize;
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
-use strongroom_domain::command::{Action, Command, Initialize, Reply};
+use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_protocol::tls::ca::CRL_FILE;
 use strongroom_protocol::tls::{RevocationFile, Tls, TlsError, TlsPaths, WebTls};
 use strongroom_replication::ReplicaOptions;
+use strongroom_replication::network::PeerError;
+use strongroom_replication::storage::StorageOptions;
+use strongroom_replication::types::Member;
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::log::LogOptions;
 use strongroom_store::policy::SnapshotPolicy;
@@ -67,9 +71,6 @@ use crate::service::sessions::Sessions;
 use crate::service::{NodeStreams, Service, now, settings};
 use crate::telemetry;
 use crate::web::{self, WebSetup};
-use strongroom_replication::network::PeerError;
-use strongroom_replication::storage::StorageOptions;
-use strongroom_replication::types::Member;
 
 /// Longest a stopped node waits for its last tasks: all that they wait for answers or fails within this time.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(4);

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
 use strongroom_config::Config;
-use strongroom_domain::access::credentials::invitations::NodeKeyRecord;
 use strongroom_domain::cluster::lineage::Lineage;
-use strongroom_domain::cluster::{NODES_MAX, NodeRecord};
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::reports::lookup;
-use strongroom_domain::state::{RowsExt as _, StateError};
+use strongroom_domain::cluster::{self, NODES_MAX, NodeRecord};
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::people::invitations::NodeKeyRecord;
+use strongroom_domain::state::{RowsExt as _, StateError, features};
 use strongroom_protocol::proto::peer::DescribeResponse;
+use strongroom_replication::network::peers::{Peers, describe_at};
 use strongroom_store::staging::Staging;
 use strongroom_util::error::chain;
 use strongroom_util::shell;
@@ -25,7 +25,6 @@ use super::{ServerError, credential, load_tls, member};
 use crate::backup::{self, BackupContents, BackupError, FirstMember};
 use crate::raft::recovery::ASK_TIMEOUT;
 use crate::seal::Keyring;
-use strongroom_replication::network::peers::{Peers, describe_at};
 
 /// Machines that are read at once.
 const PAGE_MACHINES: usize = 1_024;
@@ -189,7 +188,7 @@ async fn carry_out(
 /// # Errors
 /// [`ServerError::Backup`] if the backup cannot be read.
 pub fn unused_id(contents: &BackupContents) -> Result<NodeId, ServerError> {
-    let members = lookup::nodes(&contents.rows).map_err(BackupError::from)?;
+    let members = cluster::nodes(&contents.rows).map_err(BackupError::from)?;
     let invited: Vec<NodeKeyRecord> = contents.rows.rows(&[], None, NODES_MAX).map_err(BackupError::from)?;
     let last = members.iter().map(|node| node.id).chain(invited.iter().map(|node| node.id)).max();
     Ok(last.unwrap_or(0).saturating_add(1))
@@ -211,7 +210,7 @@ fn read_plan(
         plan.machines_owing.truncate(NAMED_MAX);
         machines = rows.rows(&[], Some(&after), PAGE_MACHINES)?;
     }
-    let (mut members, departed) = (lookup::nodes(rows)?, lookup::departed(rows)?);
+    let (mut members, departed) = (cluster::nodes(rows)?, cluster::departed(rows)?);
     members.retain(|member| departed.iter().all(|gone| gone.id != member.id));
     Ok((plan, members))
 }
@@ -226,13 +225,13 @@ fn objections(config: &Config, contents: &BackupContents) -> Result<Vec<String>,
             contents.cluster.name
         ));
     }
-    if lookup::has_departed(&contents.rows, *node_id)? {
+    if cluster::has_departed(&contents.rows, *node_id)? {
         objections.push(format!(
             "node {node_id} was removed from the cluster in the backup, and its ID cannot be reused. Choose \
              another node_id"
         ));
     }
-    let level = lookup::feature_level(&contents.rows)?;
+    let level = features::feature_level(&contents.rows)?;
     if config.upgrade.feature_level() < level {
         objections.push(format!(
             "this restore needs feature level {level}, but the node is held at a lower level. Remove the \

@@ -6,16 +6,16 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use prost::Message as _;
-use strongroom_domain::access::credentials::enrolment::DeviceRecord;
-use strongroom_domain::access::credentials::invitations::{
+use strongroom_domain::callers::Operation;
+use strongroom_domain::cluster::recipients::OfflineRecipients;
+use strongroom_domain::cluster::{self, NODES_MAX};
+use strongroom_domain::computers::devices::enrolled::DeviceRecord;
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::people::invitations::{
     InvitationAction, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord,
 };
-use strongroom_domain::cluster::NODES_MAX;
-use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::command::Action;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::RowsExt as _;
+use strongroom_duties::{Failure, Next};
 use strongroom_protocol::proto::{
     AdoptAuthorityRequest, AuthorityStatus, Credential, Directory, DirectoryRequest, ShowAuthorityRequest,
 };
@@ -35,7 +35,6 @@ use super::{Service, ServiceError, now};
 use crate::raft::consensus::AuthorityChange;
 use crate::raft::{NodeError, RotationOrder, on_own_thread};
 use crate::seal::Keyring;
-use strongroom_duties::{Failure, Next};
 
 /// Shortest pause between two looks at the cluster's CA.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(200);
@@ -141,7 +140,7 @@ impl Service {
         let (mut node_keys, mut related) = (BTreeMap::new(), Related { authorities, ..Related::default() });
         for node in view.rows::<NodeKeyRecord>(&[], None, NODES_MAX)? {
             // A restore forgets the members, and keeps their keys.
-            let is_ours = node.joining.is_some() || lookup::node(&view, node.id)?.is_some();
+            let is_ours = node.joining.is_some() || cluster::node(&view, node.id)?.is_some();
             let keys = if is_ours { &mut node_keys } else { &mut related.node_keys };
             keys.extend(node.valid_key(&view, now())?.map(|key| (node.id, key)));
         }

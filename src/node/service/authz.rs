@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use strongroom_domain::access::credentials::scope::{Members, SCOPED_ROLES};
-use strongroom_domain::access::credentials::source::{Credential, Source};
-use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::people::leavers::{Disabled, FormerHolder, blocks_caller};
-use strongroom_domain::command::{Action, Command};
-use strongroom_domain::policy::{self, Operation};
+use strongroom_domain::callers::denial::DenialCause;
+use strongroom_domain::callers::scope::SCOPED_ROLES;
+use strongroom_domain::callers::source::{Credential, Source};
+use strongroom_domain::callers::{self, Operation};
+use strongroom_domain::computers::scope::Members;
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::people::leavers::{Disabled, FormerHolder, blocks_caller};
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
 use strongroom_store::quarantine::Cause;
@@ -83,11 +84,11 @@ impl Service {
     /// root does as the node. Root could invite an operator anyway. As one, it is no second person, and needs one like any other.
     pub(crate) fn root_as_operator(&self, mut caller: Caller, operations: &[Operation]) -> Caller {
         let is_of_node = |operation: &Operation| {
-            policy::allows(Role::Node, *operation)
+            callers::allows(Role::Node, *operation)
                 || matches!(operation, Operation::Approve | Operation::ManageAccess)
         };
         if caller.identity.role == Role::Node
-            && operations.iter().any(|operation| policy::allows(Role::Operator, *operation))
+            && operations.iter().any(|operation| callers::allows(Role::Operator, *operation))
             && !operations.iter().any(is_of_node)
             && self.node.is_member(self.node_id())
             && self.authorize_self(&caller).is_ok()
@@ -175,7 +176,7 @@ impl Service {
             .with_hint("run the command on a node that is a member, or connect as a person with --profile"));
         }
         let role = caller.identity.role;
-        if !policy::allows(role, operation) {
+        if !callers::allows(role, operation) {
             tracing::warn!(by = %caller.identity, ?operation, address = %caller.source.address, "denied");
             let denied = ServiceError::permission_denied(format!("role {role} may not {operation}"))
                 .with_hint("use an account with a role that allows this, or ask an officer for that role");

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, stream};
-use strongroom_domain::cluster::backup::{BackupRecord, DrillOutcome, backup_records};
-use strongroom_domain::command::{Action, BackupAction};
-use strongroom_domain::policy::Operation;
+use strongroom_domain::backups::commands::BackupAction;
+use strongroom_domain::backups::{BackupRecord, DrillOutcome, backup_records};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::dispatch::Action;
 use strongroom_protocol::proto::{
     BackupChunk, BackupStatus, Consistency, CreateBackupRequest, DrillRequest, DrillResponse, FreezeRequest,
     FreezeResponse, ThawRequest, ThawResponse,

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::changes::AccessAction;
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::{Credential, Subject};
-use strongroom_domain::access::people::leavers::{Disabled, blocks_sign_in};
-use strongroom_domain::access::people::{Person, taken};
-use strongroom_domain::command::{Action, Reply};
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::callers::source::{Credential, Subject};
+use strongroom_domain::dispatch::{AccessAction, Action, Reply};
+use strongroom_domain::people::Person;
+use strongroom_domain::people::leavers::{Disabled, blocks_sign_in};
+use strongroom_domain::people::person::taken;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::{Role, UserName};
 use strongroom_values::refusal::Refusal;

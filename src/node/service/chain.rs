@@ -6,10 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit;
-use strongroom_domain::audit::evidence::TextTime;
-use strongroom_domain::cluster::DepartedNode;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster::{self, DepartedNode};
+use strongroom_domain::trail::evidence::TextTime;
+use strongroom_domain::{audit, trail};
 use strongroom_protocol::proto::CheckpointsRequest;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_store::view::View;
@@ -78,19 +77,19 @@ impl Service {
                 .ok()
                 .and_then(|said| said.verify_head(&self.tls.trust()).ok());
             let signed = signed.filter(|signed| signed.node == member.node).map(|signed| signed.head);
-            let own = lookup::audit_head_at(&self.node.view()?, signed.unwrap_or_default().sequence)?;
+            let own = trail::audit_head_at(&self.node.view()?, signed.unwrap_or_default().sequence)?;
             match signed.zip(own) {
                 Some((signed, own)) if signed == own => state.same.push(member.node),
                 Some(_) => state.different.push(member.node),
                 None => state.unknown.push(member.node),
             }
         }
-        for DepartedNode { id, at, journal_missing_since } in lookup::departed(&self.node.view()?)? {
+        for DepartedNode { id, at, journal_missing_since } in cluster::departed(&self.node.view()?)? {
             let missing = |since| MissingJournal { node: id, since: TextTime(since), until: TextTime(at) };
             state.missing_journals.extend(journal_missing_since.map(missing));
         }
-        let head = lookup::heads(&self.node.view()?)?.audit.sequence;
-        let expired_to = lookup::audit_expiry(&self.node.view()?)?.last.sequence;
+        let head = audit::heads(&self.node.view()?)?.audit.sequence;
+        let expired_to = audit::audit_expiry(&self.node.view()?)?.last.sequence;
         let before = *lock(&self.followed_chain);
         let (reached, broken) = self.follow_chain(before.0, FOLLOW_FOR).await?;
         // The hourly pass may have found something meanwhile.
@@ -121,7 +120,7 @@ impl Service {
     ) -> Result<(ChainHead, Option<BrokenChain>), ServiceError> {
         let began = Instant::now();
         while began.elapsed() < limit {
-            match self.read_state(move |view: &View| Ok(audit::follow_stored(view, head)?)).await? {
+            match self.read_state(move |view: &View| Ok(trail::follow_stored(view, head)?)).await? {
                 Ok(next) if next == head => break,
                 Ok(next) => head = next,
                 Err(broken) => return Ok((head, Some(broken))),

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use strongroom_domain::access::approvals::{self};
-use strongroom_domain::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
-use strongroom_domain::access::credentials::setup::profiles_of_setup;
-use strongroom_domain::access::disclosure::tallies::RevealTally;
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::machines::reported::LastContact;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::approvals;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::reported::LastContact;
+use strongroom_domain::people::invitations::{PROFILES_MAX, ProfileRecord};
+use strongroom_domain::people::setup::profiles_of_setup;
+use strongroom_domain::reveals::tallies::RevealTally;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::peer::SettingsSummary;
 use strongroom_values::ids::{NodeId, Role};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::proto::{
@@ -12,6 +12,8 @@ use strongroom_protocol::proto::{
     NodeStatus, OriginRequest, RotateKeyringRequest, RotateKeyringResponse, StatusRequest, StatusResponse,
     WarningStep,
 };
+use strongroom_replication::network::peers::{describe, process};
+use strongroom_replication::types::Member;
 use strongroom_store::format;
 use strongroom_values::ids::{NodeId, Role, Timestamp};
 
@@ -24,8 +26,6 @@ use crate::raft::RotationOrder;
 use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::admission::feature_level::held_back;
 use crate::raft::consensus::AuthorityChange;
-use strongroom_replication::network::peers::{describe, process};
-use strongroom_replication::types::Member;
 
 /// Longest a member may take to answer before it is listed as unreachable.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -230,7 +230,7 @@ impl Service {
     }
 
     fn last_stamp(&self) -> Option<Timestamp> {
-        Some(lookup::heads(&self.node.view().ok()?).ok()?.last_stamp)
+        Some(audit::heads(&self.node.view().ok()?).ok()?.last_stamp)
     }
 
     /// Says so if cluster time stands still, because a clock was ahead.

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::approvals::briefing::Briefing;
-use strongroom_domain::access::approvals::unlisted::key_meant_by;
-use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::access::disclosure::tied_since;
-use strongroom_domain::audit::journal::approvals::open_approvals;
-use strongroom_domain::audit::key_requests::{self, KeyRequest, RequestState};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::computers::scope::Members;
+use strongroom_domain::reveals::briefing::Briefing;
+use strongroom_domain::reveals::decide::tied_since;
+use strongroom_domain::reveals::journal::approvals::open_approvals;
+use strongroom_domain::reveals::tallies;
+use strongroom_domain::reveals::unlisted::key_meant_by;
+use strongroom_domain::trail::key_requests::{self, KeyRequest, RequestState};
+use strongroom_domain::{approvals, keys, policy};
 use strongroom_values::ids::{Identity, KeyId, Role, VolumeId};
 use strongroom_values::tally::DAY_MS;
 use tokio::time::timeout;
@@ -101,9 +102,9 @@ impl Service {
     ) -> Result<Vec<ListedRequest>, ServiceError> {
         let journal = self.node.maintenance.degraded_reveals.own_entries();
         let listed = self.read_state(move |view| {
-            let (at, policy) = (now(), lookup::policy(view)?);
+            let (at, policy) = (now(), policy::policy(view)?);
             let (mut listed, mut ended) = (Vec::new(), 0);
-            let open = [lookup::approvals(view, at)?, open_approvals(view, &journal, at)?].concat();
+            let open = [approvals::open_reveals(view, at)?, open_approvals(view, &journal, at)?].concat();
             for mut request in key_requests::recent(view, &journal, at)? {
                 let is_wanted = if wants_own {
                     request.by == reader
@@ -114,7 +115,7 @@ impl Service {
                     continue;
                 }
                 ended += usize::from(!request.state.is_open());
-                let key = lookup::key(&members.over(view), request.key_id)?;
+                let key = keys::key(&members.over(view), request.key_id)?;
                 // A denied request knows the machine of another desk's key.
                 request.machine.take_if(|_| members.is_limited() && key.is_none());
                 let user = request.by.user().or_else(|| request.user.clone());
@@ -137,7 +138,9 @@ impl Service {
                     briefing,
                     volume: key.map(|key| key.volume),
                     user_is_known: assigned.flatten().is_some(),
-                    shown_today: lookup::reveals(view, Some(request.by.person()))?.slots.within(DAY_MS, at),
+                    shown_today: tallies::reveal_tally(view, Some(request.by.person()))?
+                        .slots
+                        .within(DAY_MS, at),
                     request,
                 });
             }

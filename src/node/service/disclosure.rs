@@ -1,16 +1,15 @@
 //! The answer to a reveal: the secret, the users of its machine, the key package if wanted, and a signed
 //! receipt.
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::disclosure::tallies::RevealTally;
-use strongroom_domain::access::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
-use strongroom_domain::access::records::assignments::{Assignment, EndCause};
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::command::Reveal;
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::reason::{EndCause, Reason};
+use strongroom_domain::computers::{Computer, MachineRecord};
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::policy;
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::decide::{self, Disclosure, RevealGrounds, RevealRequest};
+use strongroom_domain::reveals::tallies::RevealTally;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::ties::assignments::Assignment;
 use strongroom_protocol::proto::{Freshness, RecoverResponse, RevealWarning};
 use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,
@@ -76,7 +75,7 @@ impl Service {
         let denied = self.read_state(move |view| {
             let none = RevealTally::none(None);
             let grounds = RevealGrounds {
-                policy: &lookup::policy(view)?,
+                policy: &policy::policy(view)?,
                 members: source.members(view)?,
                 person: none.clone(),
                 cluster: none,
@@ -91,7 +90,7 @@ impl Service {
                 at: now(),
                 is_escalated,
             };
-            Ok(matches!(rules::judge(view, &grounds, &request)?.0, Disclosure::Denied { .. }))
+            Ok(matches!(decide::judge(view, &grounds, &request)?.0, Disclosure::Denied { .. }))
         });
         denied.await
     }
@@ -221,7 +220,7 @@ impl Remarks {
             _ if !is_unchecked(by) => {}
             None => warning.removed_at_ms = last_removal(&rights).map(|at| at.0),
             Some(named) => {
-                let cause = rules::reason_for(rows, key, named, now())
+                let cause = decide::reason_for(rows, key, named, now())
                     .inspect_err(|error| tracing::error!(%error, "the right of a user cannot be read"))
                     .ok();
                 if !cause.map_or_else(|| users.contains(named), Reason::gives_key) {
@@ -233,7 +232,7 @@ impl Remarks {
                 }
             }
         }
-        Ok(Self { users, stranger, warning, replaced_by: lookup::history(rows, key.id)?.replaced_by })
+        Ok(Self { users, stranger, warning, replaced_by: keys::history(rows, key.id)?.replaced_by })
     }
 }
 

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::credentials::enrolment::{
-    DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::source::Source;
+use strongroom_domain::computers::devices::enrolled::{
+    DeviceRecord, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
 };
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::command::Action;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::enrolment::EnrolmentAction;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_duties::{Failure, Next};
 use strongroom_protocol::proto::{
     Consistency, CreateEnrolmentKeyRequest, CreateEnrolmentKeyResponse, DeviceCertificate, EnrolRequest,
     EnrolledDevice, EnrolmentKeyFacts, ListDevicesRequest, ListDevicesResponse, ListEnrolmentKeysRequest,
@@ -26,7 +28,6 @@ use super::authz::Caller;
 use super::refusals::{DeviceAttempt, DeviceRequest};
 use super::{Service, ServiceError, error, now, wire};
 use crate::raft::NodeError;
-use strongroom_duties::{Failure, Next};
 
 /// Most rows in a page of a list.
 pub const PAGE_ROWS_MAX: usize = 1_000;

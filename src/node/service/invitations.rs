@@ -1,16 +1,16 @@
 //! Invitations, and the certificates of the people and nodes that redeem them.
 
-use strongroom_domain::access::approvals::request::key_fingerprint;
-use strongroom_domain::access::credentials::invitations::{
-    INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, NodeKeyRecord, PROFILE_ROLES, PROFILES_MAX,
-    ProfileRecord, Seat,
+use strongroom_domain::approvals::request::key_fingerprint;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::invitee::{Invitee, Seat};
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::callers::source::Source;
+use strongroom_domain::cluster::{self, NODES_MAX};
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::people::invitations::{
+    INVITATIONS_MAX, InvitationAction, InvitationRecord, NodeKeyRecord, PROFILE_ROLES, PROFILES_MAX,
+    ProfileRecord,
 };
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::cluster::NODES_MAX;
-use strongroom_domain::command::Action;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::rows::number_key;
 use strongroom_domain::state::{RowsExt as _, StateError};
 use strongroom_protocol::proto::membership_change::Change;
@@ -248,7 +248,7 @@ impl Service {
             let own = view.row::<NodeKeyRecord>(&number_key(node))?;
             let is_valid =
                 own.as_ref().map(|own| own.valid_key(&view, now())).transpose()?.flatten().is_some();
-            (own.and_then(|own| own.joining).filter(|_| is_valid), lookup::node(&view, node)?.is_some())
+            (own.and_then(|own| own.joining).filter(|_| is_valid), cluster::node(&view, node)?.is_some())
         };
         let joining = match joining {
             Some(joining) if now() < joining.expires_at => joining,

@@ -1,15 +1,12 @@
 //! Serial numbers and further names that come with keys and reports. They are committed first, since they decide which
 //! machine an importer means. A label that says nothing new costs no log entry.
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::changes::AccessAction;
-use strongroom_domain::access::names::{domain_by, resolve};
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::access::records::undos::unit_awaits_undo;
-use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
-use strongroom_domain::command::Action;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::computers::names::{domain_by, resolve};
+use strongroom_domain::computers::scope::unit_awaits_undo;
+use strongroom_domain::computers::{self, Computer, MACHINES_PER_ENTRY_MAX};
+use strongroom_domain::dispatch::{AccessAction, Action};
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_store::view::View;
@@ -93,7 +90,7 @@ fn is_news(
     label: &MachineLabel,
     id: &MachineId,
 ) -> Result<bool, StateError> {
-    let Some(machine) = lookup::machine(rows, id)? else { return Ok(true) };
+    let Some(machine) = computers::machine(rows, id)? else { return Ok(true) };
     let computer = Computer::read(rows, &machine.id)?;
     Ok(computer.is_new_label(caller.source.device(), label)
         || (!label.unit.is_empty() && unit_awaits_undo(rows, id)?))

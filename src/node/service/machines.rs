@@ -1,15 +1,14 @@
 //! Import of machines: one message becomes one log entry, and each machine is answered by itself.
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::matching::StatedUsers;
-use strongroom_domain::access::names::{NamedMachine, resolve};
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::access::records::life::RetiredBy;
-use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
-use strongroom_domain::command::{Action, ImportOutcome, Reply};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::computers::life::RetiredBy;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::computers::names::{NamedMachine, resolve};
+use strongroom_domain::computers::{self, Computer, MACHINES_PER_ENTRY_MAX};
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::import_log::ImportOutcome;
+use strongroom_domain::imports::StatedUsers;
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{
@@ -70,7 +69,7 @@ impl Service {
         for place in &places {
             let ImportedMachine { machine, description, .. } = &machines[*place];
             let id = self.resolve_machine(machine, &description.domain)?;
-            is_new[*place] = lookup::machine(&self.node.view()?, &id)?.is_none();
+            is_new[*place] = computers::machine(&self.node.view()?, &id)?.is_none();
         }
         let (ids, left_out) = self.label(caller, labels).await?;
         for (place, id) in places.into_iter().zip(ids) {
@@ -129,9 +128,9 @@ fn is_known(rows: &dyn Rows, message: proto::ImportedMachine) -> Result<bool, St
         return Ok(false);
     };
     let NamedMachine::Known(id) = resolve(rows, &name, &description.domain)? else { return Ok(false) };
-    let Some(known) = lookup::machine(rows, &id)? else { return Ok(false) };
+    let Some(known) = computers::machine(rows, &id)? else { return Ok(false) };
     let access = Computer::read(rows, &known.id)?;
-    let stored = lookup::inventory(rows, &id)?.map(|row| row.description).unwrap_or_default();
+    let stored = computers::inventory(rows, &id)?.map(|row| row.description).unwrap_or_default();
     let label = MachineLabel::read(name, &description.domain, "", &serial).in_unit(&unit);
     let comes_back = access.life.retirement().is_some_and(|retirement| {
         retirement.cause == RetiredBy::Undo

@@ -61,10 +61,10 @@ use std::time::Duration;
 
 pub use error::{ErrorKind, ServiceError};
 pub use serving::{NodeStreams, RequestStream, ResponseStream};
-use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::dispatch::{Command, Reply};
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::reports::waiting::WaitingExemptions;
+use strongroom_duties::Schedule;
 pub use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 use strongroom_protocol::proto::Freshness;
 use strongroom_protocol::proto::peer::SettingsSummary;
@@ -81,7 +81,6 @@ use crate::backup::BackupKeeper;
 use crate::notify::Notifier;
 pub use crate::raft::now;
 use crate::raft::{Committed, Node, NodeError, on_own_thread};
-use strongroom_duties::Schedule;
 
 /// The audit chain is first checked this long after a start, when the node has caught up, and then hourly.
 const CHAIN_CHECK_AFTER: Duration = Duration::from_secs(120);
@@ -180,7 +179,7 @@ impl Service {
 
     /// The policy for reveals, as this replica has it. It checks no role: a form needs its rules for everybody.
     pub(crate) fn policy(&self) -> Result<Policy, ServiceError> {
-        Ok(lookup::policy(&self.node.view()?)?)
+        Ok(strongroom_domain::policy::policy(&self.node.view()?)?)
     }
 
     /// Whether this node is stopping.

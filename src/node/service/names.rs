@@ -1,10 +1,10 @@
 //! Which machine and which user a caller means. Machines and users have several spellings; the cluster stores
 //! one.
 
-use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::access::names::{resolve, sealed_for, speaks_for, with_domain};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::computers;
+use strongroom_domain::computers::names::{resolve, sealed_for, speaks_for, with_domain};
+use strongroom_domain::computers::scope::Members;
 use strongroom_values::ids::MachineId;
 
 use super::authz::Caller;
@@ -19,7 +19,7 @@ impl Service {
     /// This replica may lag behind, so apply resolves the name again.
     pub(super) fn resolve_machine(&self, name: &MachineId, domain: &str) -> Result<MachineId, NodeError> {
         let view = self.node.view()?;
-        if domain.is_empty() && lookup::machine(&view, name)?.is_some() {
+        if domain.is_empty() && computers::machine(&view, name)?.is_some() {
             return Ok(name.clone());
         }
         name.check_is_one()?;

@@ -1,16 +1,19 @@
 //! The reveal policy, and approvals by a second person.
 
-use strongroom_domain::access::approvals::briefing::Briefing;
-use strongroom_domain::access::approvals::reveal::{Approval, DecideApproval};
-use strongroom_domain::audit::journal::{DegradedDecision, JournalEvent};
-use strongroom_domain::command::{Action, Command, Reply, SetPolicy};
-use strongroom_domain::policy::Operation;
+use strongroom_domain::approvals::reveal::Approval;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::briefing::Briefing;
+use strongroom_domain::reveals::journal::{DegradedDecision, JournalEvent};
 use strongroom_domain::state::Rows;
+use strongroom_domain::{approvals, policy};
+use strongroom_protocol::proto;
 use strongroom_protocol::proto::{
-    self as proto, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest,
-    ListApprovalsResponse, SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
+    DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest, ListApprovalsResponse,
+    SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
 };
 use strongroom_values::ids::{Invalid, RequestId};
 
@@ -29,7 +32,7 @@ impl Service {
     ) -> Result<ShowPolicyResponse, ServiceError> {
         let members = self.authorize_within(caller, Operation::ShowPolicy)?;
         let freshness = self.fresh(request.consistency).await?;
-        let record = lookup::policy_record(&self.node.view()?)?;
+        let record = policy::policy_record(&self.node.view()?)?;
         let mut policy = Policy::stored(record.as_ref().map_or("{}", |record| &record.policy))?;
         members.scope().hide_others(&mut policy);
         policy.desk_groups.retain(|name, _| members.scope().covers(name));
@@ -54,11 +57,11 @@ impl Service {
     ) -> Result<SetPolicyResponse, ServiceError> {
         self.authorize(caller, Operation::SetPolicy)?;
         let SetPolicyRequest { request_id, policy, replaces } = request;
-        let applied = lookup::policy_version(&self.node.view()?)?;
+        let applied = policy::policy_version(&self.node.view()?)?;
         if applied < replaces {
             self.fresh(strongroom_protocol::proto::Consistency::Quorum.into()).await?;
         }
-        let policy = Policy::submitted(&policy, Some(&lookup::policy(&self.node.view()?)?))?;
+        let policy = Policy::submitted(&policy, Some(&policy::policy(&self.node.view()?)?))?;
         let action = Action::SetPolicy(SetPolicy { policy: policy.to_json(), replaces });
         let command = caller.command(wire::request_id(&request_id)?, action);
         match self.commit(&command).await?.reply {
@@ -82,8 +85,8 @@ impl Service {
         let read = move || {
             let alone = node.maintenance.degraded_reveals.approvals()?.into_iter().map(|alone| (alone, true));
             let view = node.view()?;
-            let known = lookup::approvals(&view, now())?.into_iter().map(|known| (known, false));
-            let (policy, mut approvals) = (lookup::policy(&view)?, Vec::new());
+            let known = approvals::open_reveals(&view, now())?.into_iter().map(|known| (known, false));
+            let (policy, mut approvals) = (policy::policy(&view)?, Vec::new());
             for (asked, is_degraded) in known.chain(alone) {
                 if members.may_decide(&view, asked.key_id)? {
                     let briefing = Briefing::of(&view, &asked, &approver, now())?;

@@ -1,9 +1,9 @@
 //! The operations on the receivers of notifications: send them a test message, and forget one.
 
 use futures_util::stream;
-use strongroom_domain::audit::notify::NotifyAction;
-use strongroom_domain::command::Action;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::notify::NotifyAction;
 use strongroom_protocol::proto::{
     ForgetReceiverRequest, ForgottenReceiver, ReceiverTests, TestReceiversRequest,
 };

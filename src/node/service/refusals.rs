@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::callers::denial::DenialCause;
+use strongroom_domain::callers::source::Source;
 use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::{MachineId, is_plain};

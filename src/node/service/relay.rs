@@ -12,13 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::access::people::Person;
-use strongroom_domain::apply::SOURCE_ADDRESS_MAX_BYTES;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::source::{SOURCE_ADDRESS_MAX_BYTES, Source};
 use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::people::Person;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_protocol::proto::peer::relay_request::Question;
@@ -235,7 +233,7 @@ impl Service {
         let mut response = self.unless_removed(self.reveal(caller, request, Hop::Relayed)).await?;
         (response.secret, response.package) = Default::default();
         let key_id: KeyId = response.key_id.parse()?;
-        let read = self.read_state(move |view| Ok((lookup::key(view, key_id)?, view.required(ONLY_ROW)?)));
+        let read = self.read_state(move |view| Ok((keys::key(view, key_id)?, view.required(ONLY_ROW)?)));
         let (key, keyring): (_, KeyringRecord) = read.await?;
         let shown = response.receipt.as_ref().map(|receipt| &receipt.fingerprint);
         let key =

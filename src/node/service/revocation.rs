@@ -1,13 +1,14 @@
-//! Keeps the revocation lists of this node and those of [the state](strongroom_domain::access::credentials::revocation) in step: it enforces
+//! Keeps the revocation lists of this node and those of [the state](strongroom_domain::revocation) in step: it enforces
 //! the stored ones, and proposes those of its files that are newer.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord, last_revocation};
-use strongroom_domain::access::credentials::source::Credential;
-use strongroom_domain::apply::check_list_fits;
-use strongroom_domain::command::Reply;
+use strongroom_domain::callers::source::Credential;
+use strongroom_domain::dispatch::Reply;
+use strongroom_domain::revocation::commands::check_list_fits;
+use strongroom_domain::revocation::{ListPart, ListRecord, last_revocation};
+use strongroom_duties::{Failure, Schedule};
 use strongroom_protocol::tls::{ForeignAuthority, RevocationList, TrustAnchors};
 use strongroom_util::mutex::lock;
 use strongroom_values::certificates::ListHeading;
@@ -15,7 +16,6 @@ use strongroom_values::certificates::ListHeading;
 use super::authz::Caller;
 use super::{Service, ServiceError, now};
 use crate::raft::{NodeError, on_own_thread};
-use strongroom_duties::{Failure, Schedule};
 
 /// How often the lists are compared. It bounds the time from the commit of a list to its effect.
 const COMPARE_EVERY: Duration = Duration::from_millis(500);

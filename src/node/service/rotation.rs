@@ -1,13 +1,15 @@
 //! Key rotation on a device: which keys the device must replace, and its confirmation that it uses a new one.
 
-use strongroom_domain::command::{Action, Command, ConfirmKey, Reply};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::computers::keys::owed;
+use strongroom_domain::computers::reported::contact::is_contact_due;
+use strongroom_domain::computers::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::filing::rotation::ConfirmKey;
 use strongroom_domain::keys::sealer::NoSealer;
-use strongroom_domain::keys::{KeyRecord, rotation};
-use strongroom_domain::machines::reported::contact::is_contact_due;
-use strongroom_domain::machines::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::state::StateError;
+use strongroom_domain::{audit, computers};
 use strongroom_protocol::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, Consistency, KeyInUse, RotationKey, RotationRequest,
     RotationResponse, ShowKeyStatesRequest,
@@ -71,8 +73,8 @@ impl Service {
         let freshness = wire::freshness(&self.node, "local");
         let standing = self.node.read_briefly(move |node| {
             let view = &node.view()?;
-            let Some(machine) = lookup::machine(view, &machine)? else { return Ok(None) };
-            Ok(Some(rotation::status_with(view, &machine, &named)?))
+            let Some(machine) = computers::machine(view, &machine)? else { return Ok(None) };
+            Ok(Some(owed::status_with(view, &machine, &named)?))
         });
         let (owed_since, keys) =
             standing.await?.map_or((None, Vec::new()), |standing| (standing.owed_since, standing.keys));
@@ -155,11 +157,11 @@ impl Service {
             let machine = machine.clone();
             let is_settled = self.node.read_briefly(move |node| {
                 let view = node.view()?;
-                let is_same = lookup::key(&view, key_id)?.is_some_and(|key| {
+                let is_same = keys::key(&view, key_id)?.is_some_and(|key| {
                     key.state == KeyState::Active && key.fingerprint.0[..] == fingerprint[..]
                 });
                 // The cluster may need the secret again, as after a salvage or a move of the key.
-                let needs_proof = lookup::access(&view, &machine)?
+                let needs_proof = computers::access(&view, &machine)?
                     .is_some_and(|access| access.is_new_proof(command.source.device(), key_id));
                 Ok(is_same && !needs_proof && rehearse(view, &command)?.is_some())
             });
@@ -191,17 +193,16 @@ impl Service {
 /// replica that lags has an earlier contact, and so errs towards an entry.
 fn may_be_repeated(view: &View, key_id: KeyId, at: Timestamp) -> Result<bool, StateError> {
     let is_in_use = |key: &KeyRecord| matches!(key.state, KeyState::Active | KeyState::Disclosed);
-    let Some(key) = lookup::key(view, key_id)?.filter(is_in_use) else { return Ok(false) };
-    Ok(!is_contact_due(lookup::last_contact(view, &key.machine)?.map(|last| last.at), at))
+    let Some(key) = keys::key(view, key_id)?.filter(is_in_use) else { return Ok(false) };
+    Ok(!is_contact_due(computers::last_contact(view, &key.machine)?.map(|last| last.at), at))
 }
 
 /// Applies a confirmation to a copy of the state. `None` if it has to be committed: it is refused, or changes a key,
 /// which always leaves an audit record.
 fn rehearse(view: View, command: &Command) -> Result<Option<Committed>, StateError> {
-    let (position, audited) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
+    let (position, audited) = (view.position().unwrap_or_default(), audit::heads(&view)?.audit);
     let mut copy = Transaction::over(view);
     let answer = command.apply(&mut copy, position, &NoSealer)?;
-    let is_repeated =
-        matches!(answer.reply, Reply::KeyConfirmed(_)) && lookup::heads(&copy)?.audit == audited;
+    let is_repeated = matches!(answer.reply, Reply::KeyConfirmed(_)) && audit::heads(&copy)?.audit == audited;
     Ok(is_repeated.then_some((position, answer).into()))
 }

@@ -1,9 +1,9 @@
 //! Sends a command that takes several log entries until it is finished. A dry run does the same on a copy of the state.
 
-use strongroom_domain::access::approvals::request::Request;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::command::{Answer, Command, Reply};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::approvals::Request;
+use strongroom_domain::audit;
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::dispatch::{Answer, Command, Reply};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::LogPosition;
@@ -41,7 +41,7 @@ impl Service {
         dry_run: bool,
         read: impl FnOnce(&dyn Rows, u64) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let audited = lookup::heads(&self.node.view()?).map_err(NodeError::from)?.audit.sequence;
+        let audited = audit::heads(&self.node.view()?).map_err(NodeError::from)?.audit.sequence;
         if !dry_run {
             let committed = self.unless_removed(self.commit_to_end(&command, None)).await?;
             self.node.wait_applied(committed.position.index).await?;

@@ -7,12 +7,13 @@
 use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use strongroom_domain::access::names::sealed_for;
-use strongroom_domain::apply::missing;
-use strongroom_domain::command::{Action, Escrow, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::cluster;
+use strongroom_domain::computers::names::sealed_for;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::escrow::Escrow;
 use strongroom_domain::keys::{KeyHistory, KeyRecord};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::salvage::keys::{SalvageOutcome, SalvagedKey, missing};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::proto::salvage_answer::Answer;
 use strongroom_protocol::proto::{
@@ -112,7 +113,7 @@ impl Service {
     ) -> Result<SalvageKeyringResponse, ServiceError> {
         self.check_is_node(caller)?;
         let keyring =
-            self.node.read_briefly(|node| lookup::keyring(&node.view()?)?.ok_or(NodeError::NoCluster));
+            self.node.read_briefly(|node| cluster::keyring(&node.view()?)?.ok_or(NodeError::NoCluster));
         Ok(SalvageKeyringResponse { age_file: keyring.await?.age_file })
     }
 

@@ -1,9 +1,10 @@
-//! The forgiving search. [`strongroom_domain::reports::search`] has the rules.
+//! The forgiving search. [`strongroom_domain::search`] has the rules.
 
-use strongroom_domain::policy::{Operation, must_name_user};
-use strongroom_domain::reports::lookup::{self, Query};
-use strongroom_domain::reports::search::term::Term;
-use strongroom_domain::reports::search::{FoundMachine, search};
+use strongroom_domain::callers::{Operation, must_name_user};
+use strongroom_domain::policy;
+use strongroom_domain::search::find::Query;
+use strongroom_domain::search::term::Term;
+use strongroom_domain::search::{FoundMachine, search};
 use strongroom_protocol::proto::{self, SearchRequest, SearchResponse};
 
 use super::authz::Caller;
@@ -52,7 +53,7 @@ impl Service {
         let found = on_own_thread(move || {
             let census = service.caught_up(Effort::Visit);
             let view = service.node.view()?;
-            query.domains = lookup::policy(&view)?.domains;
+            query.domains = policy::policy(&view)?.domains;
             Ok(search(&source.members(&view)?.over(&view), &census, &term, &query, now())?)
         })
         .await?;

@@ -7,14 +7,15 @@ use std::time::Duration;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
-use strongroom_domain::access::credentials::scope::SCOPED_ROLES;
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::access::people::leavers::blocks_staff;
-use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::scope::SCOPED_ROLES;
+use strongroom_domain::callers::source::Source;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::people::invitations::{PROFILES_MAX, ProfileRecord};
+use strongroom_domain::people::leavers::blocks_staff;
+use strongroom_domain::people::sessions;
 use strongroom_domain::state::RowsExt as _;
+use strongroom_duties::{Failure, Schedule};
 use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
 use strongroom_protocol::tls::PathSerials;
 use strongroom_util::mutex::lock;
@@ -30,7 +31,6 @@ use super::sign_ins::SignIns;
 use super::{Service, ServiceError, now};
 use crate::raft::NodeError;
 use crate::seal::Token;
-use strongroom_duties::{Failure, Schedule};
 
 /// How long a sign-in link works, in milliseconds.
 pub const LINK_LIFETIME_MS: u64 = 10 * 60 * 1_000;
@@ -177,7 +177,7 @@ impl Service {
         Ok(SignInLinkResponse { url: format!("https://{address}/signin/link?t={ticket}"), expires_at_ms })
     }
 
-    /// The [generation](strongroom_domain::access::credentials::source::SessionGeneration) of a session that `identity` begins now.
+    /// The [generation](strongroom_domain::people::sessions::SessionGeneration) of a session that `identity` begins now.
     /// Sessions of a lower one have ended.
     ///
     /// # Errors
@@ -186,7 +186,7 @@ impl Service {
         let person = identity.person();
         // In this order: a sign-out leaves the list only after the replica has it.
         let waiting = lock(&self.sessions.waiting).get(&person).map_or(0, |(_, ended)| ended + 1);
-        Ok(lookup::session_generation(&self.node.view()?, &person)?.max(waiting))
+        Ok(sessions::session_generation(&self.node.view()?, &person)?.max(waiting))
     }
 
     /// The fault that all desks depend on another server, if the sign-in `needs_one`.

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::access::credentials::source::SignInWay;
-use strongroom_domain::command::{Action, Command, NoteSignIn};
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::people::sessions::{NoteSignIn, SignInWay};
+use strongroom_duties::{Failure, report};
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::Role;
 use tokio::sync::Notify;
@@ -15,7 +16,6 @@ use tokio::time::{Instant, sleep};
 
 use super::authz::Caller;
 use super::{Service, now};
-use strongroom_duties::{Failure, report};
 
 /// Most sign-ins that wait for a quorum. Further ones are only in the log.
 const WAITING_MAX: usize = 10_000;

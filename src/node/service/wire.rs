@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::approvals::briefing::Claim;
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::apply::{NODE_ADDRESS_MAX_BYTES, check_reason};
-use strongroom_domain::cluster::{KeyringRecord, ResealRecord};
-use strongroom_domain::command::Reveal;
+use strongroom_domain::callers::source::Source;
+use strongroom_domain::cluster::members::NODE_ADDRESS_MAX_BYTES;
+use strongroom_domain::cluster::{self, KeyringRecord, ResealRecord};
 use strongroom_domain::policy::Domains;
-use strongroom_domain::reports::lookup::{self, FoundKey, Query};
+use strongroom_domain::policy::reason::check_reason;
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::briefing::Claim;
+use strongroom_domain::search::find::{FoundKey, Query};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto;
 use strongroom_store::format::record;
@@ -16,8 +17,7 @@ use strongroom_values::deposit::{Deposit, ImportedDeposit, Renaming, RowNotes};
 use strongroom_values::ids::{Invalid, LOCAL_DOMAIN, MachineId, RequestId, Timestamp, UserName};
 use strongroom_values::limits::{TEXT_MAX_BYTES, check_text};
 use strongroom_values::secret::Secret;
-use strongroom_values::secrets;
-use strongroom_values::secrets::SecretKind;
+use strongroom_values::secrets::{self, SecretKind};
 use uuid::Uuid;
 
 use crate::raft::membership::{Change, ChangeKind, Replacement};
@@ -295,10 +295,10 @@ pub fn claim(Claim { user, source, at, reason }: &Claim) -> proto::UserClaim {
 /// # Errors
 /// [`StateError`] if the replica cannot be read.
 pub fn keyring_status(rows: &dyn Rows) -> Result<Option<proto::KeyringStatus>, StateError> {
-    let Some(KeyringRecord { generation, current_key_version, .. }) = lookup::keyring(rows)? else {
+    let Some(KeyringRecord { generation, current_key_version, .. }) = cluster::keyring(rows)? else {
         return Ok(None);
     };
-    let pass = lookup::resealing(rows)?.filter(|pass| pass.key_version == current_key_version);
+    let pass = cluster::resealing(rows)?.filter(|pass| pass.key_version == current_key_version);
     // Before the first rotation there are no older data keys.
     let is_first = current_key_version == 1;
     Ok(Some(proto::KeyringStatus {

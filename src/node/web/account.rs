@@ -4,9 +4,9 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::credentials::invitations::ProfileRecord;
-use strongroom_domain::access::credentials::source::{Credential, Subject};
-use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::callers::source::{Credential, Subject};
+use strongroom_domain::callers::{Operation, allows};
+use strongroom_domain::people::invitations::ProfileRecord;
 use strongroom_protocol::tls::PeerCertificate;
 use strongroom_values::ids::{ClusterName, DeviceId, Identity, Invalid, Role, UserName};
 use strongroom_values::order::Order as _;

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::callers::denial::DenialCause;
 
 use super::with_header;
 use crate::service::{ErrorKind, ServiceError, now};

@@ -18,9 +18,9 @@ mod replies;
 mod requests;
 mod secrets;
 
+use strongroom_domain::audit;
 use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::computers::MachineRecord;
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
@@ -68,7 +68,7 @@ pub fn raise_level(
         return Ok(Converted::default());
     };
     // The rules take what is older than the upgrade for the work of an old release.
-    let at = at.max(Timestamp(lookup::heads(state)?.last_stamp.0.saturating_add(1)));
+    let at = at.max(Timestamp(audit::heads(state)?.last_stamp.0.saturating_add(1)));
     note_review(state, before, at)?;
     secrets::index(state, before < OF_0_2, at)?;
     replies::limit_repeats(state)?;

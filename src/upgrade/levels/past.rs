@@ -3,18 +3,18 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::credentials::enrolment::EnrolmentKeyRecord;
-use strongroom_domain::access::records::devices::Sender;
-use strongroom_domain::audit::query::{Filter, Window};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::compliance::past::{self, Fact, Users};
+use strongroom_domain::audit::{self, AuditRecord, kind};
 use strongroom_domain::compliance::rules::{FormerPolicy, StoredPolicy};
-use strongroom_domain::compliance::sender::RevokedKeys;
-use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::computers::devices::Sender;
+use strongroom_domain::computers::devices::enrolled::EnrolmentKeyRecord;
+use strongroom_domain::computers::past::{self, Fact, Users};
+use strongroom_domain::computers::{self, MachineAccess, MachineRecord};
+use strongroom_domain::enrolment::RevokedKeys;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, State, StateError};
+use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::query::{Filter, Window};
+use strongroom_domain::{compliance, policy};
 use strongroom_values::ids::Timestamp;
 
 /// Stores the former policies and the revoked enrolment keys, for an upgrade at the time `at`.
@@ -34,9 +34,9 @@ pub(super) fn store_rules(state: &mut dyn State, at: Timestamp) -> Result<(), St
 }
 
 fn changes_of_rules(rows: &dyn Rows) -> Result<Vec<AuditRecord>, StateError> {
-    use strongroom_domain::audit::kind::EventKind::{Enrolment, Policy};
+    use kind::EventKind::{Enrolment, Policy};
     let filter = Filter { kinds: vec![Policy, Enrolment], ..Filter::default() };
-    let mut window = Window { after: 0, to: lookup::heads(rows)?.audit.sequence }.within(rows, &filter)?;
+    let mut window = Window { after: 0, to: audit::heads(rows)?.audit.sequence }.within(rows, &filter)?;
     let mut records = Vec::new();
     while !window.is_empty() {
         let page = window.next_records(rows, &filter, false)?.into_iter();
@@ -68,10 +68,10 @@ fn store_policies(state: &mut dyn State, records: &[AuditRecord], at: Timestamp)
     let mut periods = Vec::new();
     // A policy without such a record is known from the time at which it was set.
     let set_at = [
-        lookup::compliance_policy_record(state)?
+        compliance::compliance_policy_record(state)?
             .filter(|_| first_compliance.is_none())
             .map(|record| record.set_at),
-        lookup::policy_record(state)?.filter(|_| first_access.is_none()).map(|record| record.set_at),
+        policy::policy_record(state)?.filter(|_| first_access.is_none()).map(|record| record.set_at),
     ];
     periods.extend(set_at.into_iter().flatten().max().map(|until| (until, None)));
     for record in records {
@@ -105,7 +105,7 @@ fn store_policies(state: &mut dyn State, records: &[AuditRecord], at: Timestamp)
 pub(super) fn store_facts(state: &mut dyn State, machine: &MachineRecord) -> Result<(), StateError> {
     // The conversion has recorded its own changes, as if the old rows had been true at all times.
     past::delete(state, &machine.id)?;
-    let Some(access) = lookup::access(state, &machine.id)? else { return Ok(()) };
+    let Some(access) = computers::access(state, &machine.id)? else { return Ok(()) };
     let ends = access.assignments.iter().filter_map(|own| own.end.map(|(at, _)| at));
     for until in access.assignments.iter().map(|own| own.first).chain(ends).collect::<BTreeSet<_>>() {
         past::note(state, &machine.id, Fact::Users(users_before(&access, machine, until)), until)?;

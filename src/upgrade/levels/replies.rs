@@ -1,9 +1,9 @@
 //! Up to level 11, a repeated request showed its key again for as long as the request was remembered.
 
-use strongroom_domain::access::disclosure::RepeatLimit;
-use strongroom_domain::command::Reply;
-use strongroom_domain::command::requests::RequestRow;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::context::requests::RequestRow;
+use strongroom_domain::dispatch::Reply;
+use strongroom_domain::policy;
+use strongroom_domain::reveals::decide::RepeatLimit;
 use strongroom_domain::state::{Row as _, RowsExt as _, State, StateError, StateExt as _};
 
 const PAGE_ROWS: usize = 512;
@@ -11,7 +11,7 @@ const PAGE_ROWS: usize = 512;
 /// Gives each remembered reveal the limit that it would have got today. Such a reply outlasts any raise of the level,
 /// so data of every old level may have one.
 pub(super) fn limit_repeats(state: &mut dyn State) -> Result<(), StateError> {
-    let (policy, mut after) = (lookup::policy_record(state)?, None);
+    let (policy, mut after) = (policy::policy_record(state)?, None);
     while let page = state.rows::<RequestRow>(&[], after.as_deref(), PAGE_ROWS)?
         && let Some(last) = page.last()
     {

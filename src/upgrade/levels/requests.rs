@@ -2,22 +2,19 @@
 //! only in the computer's row, and kept it after the requesting officer was revoked. The audit trail shows both the
 //! requests and the revocations.
 
+use strongroom_domain::approvals::request::{REQUESTS_MAX, UserChange};
+use strongroom_domain::approvals::{Listed, Request, RequestedAction};
+use strongroom_domain::audit::lookup::AUDIT_PAGE_MAX;
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::callers::invitee::is_meant;
+use strongroom_domain::cluster::recipients::OfflineRecipients;
+use strongroom_domain::computers;
+use strongroom_domain::state::keyed::KeyedRow as _;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::{Identity, MachineId, RequestId, Timestamp};
 use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
-
-use strongroom_domain::access::approvals::request::{
-    Listed, REQUESTS_MAX, Request, RequestedAction, UserChange,
-};
-use strongroom_domain::access::credentials::invitations::is_meant;
-use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::state::{Rows, RowsExt as _, State, StateExt as _};
-
-use strongroom_domain::audit::lookup::AUDIT_PAGE_MAX;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::reports::lookup;
-use strongroom_domain::state::StateError;
-use strongroom_domain::state::keyed::KeyedRow as _;
 
 /// The maximum number of audit records that the upgrade reads. An officer must repeat any older request.
 const READ_RECORDS_MAX: u64 = 50_000;
@@ -31,7 +28,7 @@ struct EarlierRequest {
 
 /// Queues the purges and recipients that still wait for a second officer.
 pub(super) fn queue(state: &mut dyn State, at: Timestamp) -> Result<(), StateError> {
-    let (mut requests, head) = (Vec::<Request>::new(), lookup::heads(state)?.audit);
+    let (mut requests, head) = (Vec::<Request>::new(), audit::heads(state)?.audit);
     for asked in read_trail(state, head.sequence)? {
         let is_same = |request: &Request| request.deed == asked.deed && request.asked_by == asked.by;
         let existing = requests.iter().position(is_same);
@@ -116,7 +113,7 @@ fn still_waits(state: &dyn Rows, asked: &EarlierRequest, at: Timestamp) -> Resul
             entry.recipient == *recipient && entry.since == asked.at && entry.waits_until().is_some()
         }));
     }
-    let access = asked.machine.as_ref().map(|id| lookup::access(state, id)).transpose()?.flatten();
+    let access = asked.machine.as_ref().map(|id| computers::access(state, id)).transpose()?.flatten();
     Ok(access.is_some_and(|access| {
         access.life.purge_asked_by(at).is_some()
             && access.life.purge_request == Some((asked.by.clone(), asked.at))

@@ -2,9 +2,9 @@
 //! disclosed when it is next sent.
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::keys;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::sources::SecretRecord;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::keyed::KeyedRow;
 use strongroom_domain::state::{State, StateError, StateExt as _, Table};
 use strongroom_values::ids::{KeyId, Timestamp};
@@ -35,7 +35,7 @@ pub(super) fn index(state: &mut dyn State, is_missing: bool, at: Timestamp) -> R
     } else if !is_missing {
         return Ok(());
     }
-    while let keys = lookup::keys_after(state, after, PAGE_KEYS)?
+    while let keys = keys::keys_after(state, after, PAGE_KEYS)?
         && let Some(last) = keys.last()
     {
         after = Some(last.id);

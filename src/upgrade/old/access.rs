@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, End, EndCause, Imports};
-use strongroom_domain::access::records::listings::Stated;
-use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::callers::reason::{EndCause, Reason};
+use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::listings::Stated;
 use strongroom_domain::salvage::Change;
 use strongroom_domain::state::Table;
 use strongroom_domain::state::keyed::KeyedRow;
+use strongroom_domain::ties::assignments::{AssignedBy, Assignment, End, Imports};
 use strongroom_rows::encoding::FormatError;
 use strongroom_values::ids::{
     DeviceId, Identity, KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId,

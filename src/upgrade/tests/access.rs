@@ -1,18 +1,19 @@
 //! Golden vectors of assignments, devices and people.
 
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::changes::{AccessAction, MachineChange};
-use strongroom_domain::access::credentials::source::Subject;
-use strongroom_domain::access::disclosure::RepeatLimit;
-use strongroom_domain::access::people::{Binding, NameSource, Person, PersonName};
-use strongroom_domain::access::records::assignments::{
-    AssignedBy, Assignment, Assignments, EndCause, Imports,
-};
-use strongroom_domain::access::records::devices::{KnownDevice, TrustLevel};
-use strongroom_domain::access::records::drives::SystemVolume;
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::access::records::life::{Loss, MachineLife, RetiredBy, Retirement};
-use strongroom_domain::command::ImportOutcome;
+use strongroom_domain::access::commands::MachineChange;
+use strongroom_domain::callers::reason::EndCause;
+use strongroom_domain::callers::source::Subject;
+use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::devices::system_volume::SystemVolume;
+use strongroom_domain::computers::devices::{KnownDevice, TrustLevel};
+use strongroom_domain::computers::life::{Loss, MachineLife, RetiredBy, Retirement};
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::dispatch::AccessAction;
+use strongroom_domain::import_log::ImportOutcome;
+use strongroom_domain::people::Person;
+use strongroom_domain::people::person::{Binding, NameSource, PersonName};
+use strongroom_domain::reveals::decide::RepeatLimit;
+use strongroom_domain::ties::assignments::{AssignedBy, Assignment, Assignments, Imports};
 use strongroom_rows::TablesMut as _;
 use strongroom_values::ids::{DeviceId, PersonId, UserName};
 use strongroom_values::words::TpmState;

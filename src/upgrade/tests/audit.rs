@@ -1,9 +1,10 @@
 //! Old audit records are copied with their lines and hashes.
 
-use strongroom_domain::access::credentials::source::Subject;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::audit::{AuditEvent, AuditRecord, follow, line};
+use strongroom_domain::audit::{AuditRecord, line};
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::callers::source::Subject;
 use strongroom_domain::state::rows::number_key;
+use strongroom_domain::trail::{AuditEvent, follow};
 use strongroom_rows::TablesMut as _;
 use strongroom_trail::{BrokenChain, ChainHead};
 use strongroom_values::ids::Role;
@@ -14,7 +15,7 @@ use crate::load::bytes_of_lines;
 use crate::old;
 
 /// The lines of 0.4.0 for every event that it had, followed by those of later events.
-const EXPORT: &str = include_str!("../../domain/audit/testdata/export.jsonl");
+const EXPORT: &str = include_str!("../../domain/trail/testdata/export.jsonl");
 const LINES_OF_0_4: usize = 83;
 const OLD_TABLE: u8 = 9;
 

@@ -1,8 +1,9 @@
 //! The commands that have another shape today.
 
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::{Credential, RecordedSource, Source, Subject};
-use strongroom_domain::command::{Action, ImportedKey};
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::callers::source::{Credential, RecordedSource, Source, Subject};
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::imports::key_rows::ImportedKey;
 use strongroom_domain::testing::{imported, plain};
 use strongroom_values::ids::{DeviceId, RequestId, Timestamp};
 use uuid::Uuid;

@@ -1,24 +1,26 @@
 //! Golden vectors of compliance: what was once written must keep decoding, from the first tagged release on.
 
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::requests::RequestRow;
-use strongroom_domain::command::{
-    Action, Contact, DecideExemption, ImportOutcome, Reply, RequestExemption, SetPolicy,
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::compliance::CompliancePolicyRecord;
+use strongroom_domain::compliance::exemptions::{DecideExemption, ExemptionTally, RequestExemption};
+use strongroom_domain::compliance::upload::Contact;
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::exemption::{
+    EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
 };
-use strongroom_domain::compliance::exemption::ExemptionTally;
-use strongroom_domain::compliance::{
-    CompliancePolicyRecord, EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest,
-    ExemptionRuling,
-};
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::machines::inventory::InventoryRecord;
-use strongroom_domain::machines::reported::contact::{Ahead, CONFIRMATIONS_MAX};
-use strongroom_domain::machines::reported::history::RunEntry;
-use strongroom_domain::machines::reported::{
+use strongroom_domain::computers::inventory::InventoryRecord;
+use strongroom_domain::computers::reported::contact::{Ahead, CONFIRMATIONS_MAX};
+use strongroom_domain::computers::reported::history::RunEntry;
+use strongroom_domain::computers::reported::{
     Code, ComplianceChange, ComplianceRecord, DeviceError, DevicePolicy, HistoryIndex, LastContact,
     LastReport, MachineReport, Moment, ReportTime, VolumeReport,
 };
+use strongroom_domain::context::requests::RequestRow;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::import_log::ImportOutcome;
+use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::testing::plain;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
 use strongroom_values::inventory::{Description, ImportedMachine};
 use strongroom_values::refusal::Refusal;

@@ -1,18 +1,19 @@
 //! Golden vectors of corrections, imports and the sources of keys.
 
-use crate::commands::Filing;
-use crate::levels::IndexProgress;
-use crate::old::testing::decode_vector;
-use strongroom_domain::access::records::life::RetiredBy;
-use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::command::ImportedKey;
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::keys::sources::{ImportLog, KeyClaim, KeySources, SecretRecord, Withdrawal};
+use strongroom_domain::computers::life::RetiredBy;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::import_log::ImportLog;
+use strongroom_domain::imports::key_rows::ImportedKey;
+use strongroom_domain::keys::sources::{KeyClaim, KeySources, SecretRecord, Withdrawal};
+use strongroom_domain::salvage::unapplied::Unapplied;
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::ids::UserName;
 use strongroom_values::inventory::{Description, ImportedMachine};
 
 use super::*;
+use crate::commands::Filing;
+use crate::levels::IndexProgress;
+use crate::old::testing::decode_vector;
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]

@@ -4,12 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use strongroom_domain::access::credentials::source::Credential;
-use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::{Action, Command};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::callers::source::Credential;
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::keys;
+use strongroom_domain::salvage::unapplied::Unapplied;
 use strongroom_domain::testing::{command, escrow, initialize};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_replication::storage::{Keeper, Storage, StorageOptions};
 use strongroom_store::directory::DataDir;
 use strongroom_store::log::{Log, LogOptions, StoredVote};
@@ -64,7 +65,7 @@ async fn start(path: &Path) -> (DataDir, Storage, Option<CutOver>) {
 }
 
 fn keys(storage: &Storage) -> usize {
-    lookup::keys_after(&storage.state_store.view().unwrap(), None, 9).unwrap().len()
+    keys::keys_after(&storage.state_store.view().unwrap(), None, 9).unwrap().len()
 }
 
 #[tokio::test(flavor = "multi_thread")]

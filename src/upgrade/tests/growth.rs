@@ -1,24 +1,34 @@
 //! Golden vectors of what the releases after 0.2.0 have added.
 
-use strongroom_domain::access::credentials::enrolment::Namesakes;
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::{Credential, Subject};
-use strongroom_domain::access::matching::sources::SourceLink;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::records::key_past::KeyPast;
-use strongroom_domain::access::records::usage::{Installation, LockedKey, Usage};
-use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::command::{Action, NodePlace};
-use strongroom_domain::compliance::agent::{AgentReport, HardwareTest, SecureBootBinding};
-use strongroom_domain::compliance::agent_record::{AgentRecord, Doubt, OtherReport, Recovery, RecoveryCause};
-use strongroom_domain::salvage::{
-    Change, Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange,
-};
-use strongroom_domain::state::keyed::{Keyed, KeyedRow};
-use strongroom_values::ids::DeviceId;
-
 use serde::Deserialize;
+use strongroom_domain::approvals::{self, switch};
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::callers::reason;
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::callers::source::{Credential, Subject};
+use strongroom_domain::cluster::members::NodePlace;
+use strongroom_domain::computers::devices::agent_record::{
+    AgentRecord, Doubt, OtherReport, Recovery, RecoveryCause,
+};
+use strongroom_domain::computers::devices::enrolled::Namesakes;
+use strongroom_domain::computers::names::labels;
+use strongroom_domain::computers::reported::agent::{AgentReport, HardwareTest, SecureBootBinding};
+use strongroom_domain::computers::usage::{self, Installation, LockedKey, Usage};
+use strongroom_domain::dispatch::{self, Action};
+use strongroom_domain::import_log::{limit, totals};
+use strongroom_domain::imports::sources::SourceLink;
+use strongroom_domain::keys::past::KeyPast;
+use strongroom_domain::people::links;
+use strongroom_domain::reveals::many::wave;
+use strongroom_domain::revocation;
+use strongroom_domain::salvage::{
+    self, Change, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange,
+};
+use strongroom_domain::state::decision::Decision;
+use strongroom_domain::state::keyed::{Keyed, KeyedRow};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_rows::TablesMut as _;
+use strongroom_values::ids::DeviceId;
 
 use super::levels::RawRows;
 use super::*;
@@ -67,7 +77,7 @@ fn a_move_of_a_node_keeps_decoding() {
 
 #[test]
 fn the_facts_about_devices_keep_decoding() {
-    use strongroom_domain::access::records::listings::{DeviceFact, Link, Listing, Stated};
+    use strongroom_domain::computers::listings::{DeviceFact, Link, Listing, Stated};
 
     #[derive(Deserialize)]
     enum Action {
@@ -77,7 +87,7 @@ fn the_facts_about_devices_keep_decoding() {
         old::testing::decode_vector(&stored("facts about devices").unwrap());
     let (device, at) = (Uuid::from_u128(7), Some(Timestamp(9)));
     let listed = |tie| DeviceFact(machine(), Listing { device, users: vec![Uuid::max()], seen_at: at, tie });
-    let expected = super::Action::JoinSources {
+    let expected = dispatch::Action::JoinSources {
         links: Vec::new(),
         facts: [Link::Namesake, Link::Own, Link::Serial].map(listed).into(),
     };
@@ -96,7 +106,8 @@ fn the_facts_about_devices_keep_decoding() {
 #[test]
 fn salvaged_changes_of_kinds_that_have_changed_or_are_gone_keep_decoding() {
     use rmpv::Value;
-    use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
+    use strongroom_domain::callers::reason::EndCause;
+    use strongroom_domain::ties::assignments::{AssignedBy, Assignment};
 
     let record = |fields: &[(&str, Value)]| {
         Value::Map(fields.iter().map(|(name, value)| ((*name).into(), value.clone())).collect())
@@ -143,7 +154,7 @@ fn salvaged_changes_of_kinds_that_have_changed_or_are_gone_keep_decoding() {
 
 #[test]
 fn a_denial_with_a_reason_that_is_gone_gets_the_nearest_one() {
-    use strongroom_domain::access::records::reason::Reason;
+    use reason::Reason;
     use strongroom_values::ids::Role;
 
     let gone =
@@ -160,26 +171,26 @@ fn a_denial_with_a_reason_that_is_gone_gets_the_nearest_one() {
 
 #[test]
 fn the_sources_and_the_counts_of_imports_keep_decoding() {
-    let label = strongroom_domain::access::records::labels::MachineLabel::read(machine(), "a", "b", "SN-1");
+    let label = labels::MachineLabel::read(machine(), "a", "b", "SN-1");
     let links =
         vec![SourceLink { source: "host-fleet-7".parse().unwrap(), label, key: None, is_apart: false }];
     let action: Action = Action::JoinSources { links, facts: Vec::new() };
     let mut written = Written(Vec::new());
-    strongroom_domain::apply::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
+    totals::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
         .put_into(&mut written, &[1]);
     check("sources and counts", &(action, written));
 }
 
 #[test]
 fn two_person_control_keeps_decoding() {
-    use strongroom_domain::access::approvals::UserChanges;
-    use strongroom_domain::access::approvals::need::FormerLinks;
-    use strongroom_domain::access::approvals::request::{Listed, Request, RequestedAction, UserChange};
-    use strongroom_domain::access::credentials::invitations::{Invitee, Seat};
-    use strongroom_domain::access::records::assignments::EndCause;
-    use strongroom_domain::access::records::control::Control;
-    use strongroom_domain::access::records::usage::FormerUser;
+    use limit::UserChanges;
+    use links::FormerLinks;
+    use reason::EndCause;
+    use strongroom_domain::approvals::request::{Listed, Request, RequestedAction, UserChange};
+    use strongroom_domain::callers::invitee::{Invitee, Seat};
     use strongroom_values::tally::Slots;
+    use switch::Control;
+    use usage::FormerUser;
 
     let (id, at, by) = (RequestId(Uuid::from_u128(7)), Timestamp(3), typed(Action::SignOut(1)).by);
     let (text, name) = (|| "a".to_owned(), || r"CORP\ada".parse().unwrap());
@@ -225,7 +236,7 @@ fn two_person_control_keeps_decoding() {
     let former = FormerUser { pattern: text(), end: (at, EndCause::Removed) };
     check("deeds", &Added((deeds, former, Change::ControlSwitchedOn)));
     let (past, mut written) = (KeyPast { was_lost: true, ..KeyPast::default() }, Written(Vec::new()));
-    strongroom_domain::salvage::AwaitedPast { past: past.clone() }.put_into(&mut written, &[8]);
+    salvage::AwaitedPast { past: past.clone() }.put_into(&mut written, &[8]);
     Listed { machine: machine(), users: UserChange { other: [text()].into(), ..UserChange::default() } }
         .put_into(&mut written, &[9]);
     let fingerprint = strongroom_values::sealed::Fingerprint([1; 32]);
@@ -255,10 +266,10 @@ fn two_person_control_keeps_decoding() {
 
 #[test]
 fn requests_for_many_keys_keep_decoding() {
-    use strongroom_domain::access::approvals::many::{AskMany, RevealMany};
-    use strongroom_domain::access::approvals::request::Request;
-    use strongroom_domain::access::disclosure::wave::Wave;
+    use approvals::Request;
+    use strongroom_domain::reveals::many::{AskMany, RevealMany};
     use strongroom_values::tally::Slots;
+    use wave::Wave;
 
     let (id, at, by) = (RequestId(Uuid::from_u128(7)), Timestamp(3), typed(Action::SignOut(1)).by);
     let asked = AskMany { reason: "a".to_owned(), selection: id, machines: vec![machine()] };
@@ -300,7 +311,7 @@ fn lost_changes_keep_decoding() {
 
 #[test]
 fn the_reports_and_recoveries_of_agents_keep_decoding() {
-    use strongroom_domain::machines::reported::{DeviceError, MachineReport};
+    use strongroom_domain::computers::reported::{DeviceError, MachineReport};
 
     let report = MachineReport::from_json(
         r#"{"machine": "PC-0001", "at": "2026-01-01T00:00:00Z", "users": ["CORP\\ada"], "error": {"code": 1},
@@ -387,10 +398,9 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_decoding() {
 
 #[test]
 fn the_accounts_of_a_directory_keep_decoding() {
-    use strongroom_domain::access::people::accounts::{
-        AccountStatus, DirectoryRun, EndedAccount, ImportedAccount,
-    };
-    use strongroom_domain::access::people::leavers::{Disabled, FormerHolder};
+    use strongroom_domain::directory::lookup::DirectoryRun;
+    use strongroom_domain::people::accounts::{AccountStatus, EndedAccount, ImportedAccount};
+    use strongroom_domain::people::leavers::{Disabled, FormerHolder};
     use strongroom_values::ids::UserName;
 
     let name: UserName = r"CORP\ada".parse().unwrap();
@@ -416,7 +426,7 @@ fn the_accounts_of_a_directory_keep_decoding() {
 
 #[test]
 fn a_renamed_account_keeps_decoding() {
-    use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
+    use strongroom_domain::people::accounts::{AccountStatus, ImportedAccount};
 
     let (names, status) = (vec![r"CORP\ada".parse().unwrap()], AccountStatus::DISABLED);
     let accounts = vec![ImportedAccount {
@@ -432,7 +442,7 @@ fn a_renamed_account_keeps_decoding() {
 
 #[test]
 fn a_revoking_list_keeps_decoding() {
-    use strongroom_domain::access::credentials::revocation::ListPart;
+    use revocation::ListPart;
     use strongroom_values::certificates::{ListHeading, ListVersion};
 
     let version = ListVersion { number: None, made_at: Timestamp(3) };

@@ -1,7 +1,9 @@
 //! Golden vectors of invitations.
 
-use strongroom_domain::access::credentials::invitations::{
-    InvitationAction, InvitationRecord, Invitee, Joining, KnownAuthority, NodeKeyRecord, ProfileRecord, Seat,
+use strongroom_domain::callers::invitee::{Invitee, Seat};
+use strongroom_domain::callers::scope;
+use strongroom_domain::people::invitations::{
+    InvitationAction, InvitationRecord, Joining, KnownAuthority, NodeKeyRecord, ProfileRecord,
 };
 use strongroom_values::ids::{DeviceId, Role};
 
@@ -62,7 +64,7 @@ fn invitations_keep_decoding() {
         public_key,
         name: name(),
         roles: vec![Role::Officer],
-        groups: strongroom_domain::access::credentials::scope::Scope::new(["berlin"]).unwrap(),
+        groups: scope::Scope::new(["berlin"]).unwrap(),
         invitation: id,
         invited_by: by(),
         since: at,

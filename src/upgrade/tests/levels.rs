@@ -14,19 +14,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::disclosure::reason_for;
-use strongroom_domain::access::ties::account::Account;
-use strongroom_domain::access::ties::drives::DriveKey;
-use strongroom_domain::command::Reply;
-use strongroom_domain::command::requests::RequestRow;
+use strongroom_domain::computers::{Computer, MachineRecord};
+use strongroom_domain::context::requests::RequestRow;
+use strongroom_domain::dispatch::Reply;
+use strongroom_domain::keys;
 use strongroom_domain::keys::rotation::keys_of;
-use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::reveals::decide::reason_for;
 use strongroom_domain::salvage::LastEnding;
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord};
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Row, RowsExt as _, StateError, StateExt as _, Table};
+use strongroom_domain::ties::account::Account;
+use strongroom_domain::ties::drives::DriveKey;
 use strongroom_rows::{Tables, TablesMut};
 use strongroom_values::ids::{LogPosition, Timestamp, UserName};
 
@@ -227,7 +227,7 @@ fn whoever_got_a_key_still_gets_it_or_has_a_proposal_waiting() {
     for (name, rows, at, gets) in converted_cases() {
         for line in BTreeSet::from_iter(gets) {
             let [_, key, user] = Vec::from_iter(line.split(' '))[..] else { panic!("{line}") };
-            let key = strongroom_domain::keys::lookup::key(&rows, key.parse().unwrap()).unwrap().unwrap();
+            let key = keys::key(&rows, key.parse().unwrap()).unwrap().unwrap();
             let user: UserName = user.parse().unwrap();
             let (computer, account) =
                 (Computer::read(&rows, &key.machine).unwrap(), Account::named(&rows, &user).unwrap());

@@ -24,32 +24,46 @@ use std::fmt::Debug;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::approvals::reveal::{Approval, DecideApproval, UsedApproval};
-use strongroom_domain::access::credentials::enrolment::{
-    DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope,
-};
-use strongroom_domain::access::credentials::source::{RecordedSource, SessionGeneration};
-use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
-use strongroom_domain::access::names::MachineName;
-use strongroom_domain::audit::journal::{
+use strongroom_domain::approvals::reveal::Approval;
+use strongroom_domain::audit::{AuditRecord, Heads};
+use strongroom_domain::backups::commands::BackupAction;
+use strongroom_domain::backups::recover::RecoverCluster;
+use strongroom_domain::backups::{BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::cluster::members::{AdmitNode, Initialize, RemoveNode};
+use strongroom_domain::cluster::reseal::{Reseal, ResealedKey};
+use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom_domain::compliance::upload::UploadOutcome;
+use strongroom_domain::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
+use strongroom_domain::computers::names::MachineName;
+use strongroom_domain::computers::reported::Merged;
+use strongroom_domain::computers::{MachineRecord, UserMachine};
+use strongroom_domain::context::requests::{RequestRow, RequestSlot};
+use strongroom_domain::denials::DenialTally;
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::enrolment::EnrolmentAction;
+use strongroom_domain::escrow::{Escrow, Escrowed};
+use strongroom_domain::filing::rotation::{ConfirmKey, KeyConfirmed};
+use strongroom_domain::imports::key_rows::EscrowAnswer;
+use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
+use strongroom_domain::naming::review::ReviewedMachine;
+use strongroom_domain::people::sessions::SessionGeneration;
+use strongroom_domain::policy::PolicyRecord;
+use strongroom_domain::policy::commands::SetPolicy;
+use strongroom_domain::reveals::approval::{DecideApproval, UsedApproval};
+use strongroom_domain::reveals::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge, ReconciledEntry,
 };
-use strongroom_domain::audit::{AuditEvent, AuditRecord, Heads};
-use strongroom_domain::cluster::backup::{BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
-use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
-use strongroom_domain::command::requests::{RequestRow, RequestSlot};
-use strongroom_domain::command::{
-    Action, AdmitNode, ApprovalAsked, BackupAction, Command, ConfirmKey, Escrow, EscrowAnswer, Escrowed,
-    Initialize, KeyConfirmed, RecoverCluster, RemoveNode, Reply, Reseal, ResealedKey, Reveal, Revealed,
-    ReviewedMachine, SalvageOutcome, SalvagedKey, SetPolicy, UploadOutcome,
-};
-use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
-use strongroom_domain::machines::reported::Merged;
-use strongroom_domain::machines::{MachineRecord, UserMachine};
-use strongroom_domain::policy::PolicyRecord;
+use strongroom_domain::reveals::tallies::RevealTally;
+use strongroom_domain::reveals::{ApprovalAsked, Reveal, Revealed};
+use strongroom_domain::salvage::keys::{SalvageOutcome, SalvagedKey};
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::{Row, Table};
-
+use strongroom_domain::testing;
+use strongroom_domain::trail::AuditEvent;
+use strongroom_store::applied::Applied;
+use strongroom_store::digest::{Digest, DigestValue};
+use strongroom_store::format::{FormatError, Payload, VERSION, decode, encode, record};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{
     ClusterId, EnrolmentKeyId, Identity, Invalid, JournalPlace, KeyId, LogPosition, MachineId, RequestId,
@@ -61,10 +75,6 @@ use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
 use strongroom_values::tally::Slots;
 use uuid::Uuid;
-
-use strongroom_store::applied::Applied;
-use strongroom_store::digest::{Digest, DigestValue};
-use strongroom_store::format::{FormatError, Payload, VERSION, decode, encode, record};
 
 use crate::commands::OldCommand;
 use crate::{OldEntry, old};
@@ -213,7 +223,7 @@ const UNRELEASED: &[&str] =
 
 /// All variants of `T` except those with files of their own, so that none can be forgotten here.
 fn variants_of<T: DeserializeOwned>() -> BTreeSet<String> {
-    let all = strongroom_domain::testing::variants_of::<T>().iter();
+    let all = testing::variants_of::<T>().iter();
     all.filter(|name| !access::PINNED.contains(name) && !compliance::PINNED.contains(name))
         .filter(|name| !corrections::PINNED.contains(name) && !retention::PINNED.contains(name))
         .filter(|name| !invitations::PINNED.contains(name) && !lineage::PINNED.contains(name))

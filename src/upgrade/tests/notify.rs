@@ -1,8 +1,7 @@
 //! Golden vectors of receivers and sign-ins.
 
-use strongroom_domain::access::credentials::source::SignInWay;
-use strongroom_domain::audit::notify::{GivenUp, NotifyAction, ReceiverRecord};
-use strongroom_domain::command::NoteSignIn;
+use strongroom_domain::notify::{GivenUp, NotifyAction, ReceiverRecord};
+use strongroom_domain::people::sessions::{NoteSignIn, SignInWay};
 use strongroom_values::ids::Role;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Golden vectors of revocation lists and computer certificates.
 
-use strongroom_domain::access::credentials::enrolment::UsedCertificates;
-use strongroom_domain::access::credentials::revocation::{ArrivingList, ListPart, ListRecord};
+use strongroom_domain::enrolment::certificates::UsedCertificates;
+use strongroom_domain::revocation::{ArrivingList, ListPart, ListRecord};
 use strongroom_values::certificates::{ComputerCertificate, ListHeading, ListVersion};
 use strongroom_values::ids::DeviceId;
 

@@ -1,19 +1,22 @@
 //! The commands of an old log are executed by today's rules.
 
 use serde::Serialize;
-use strongroom_domain::access::approvals::many::RevealMany;
-use strongroom_domain::access::credentials::source::Credential;
-use strongroom_domain::access::disclosure::tallies::RevealTally;
-use strongroom_domain::apply::sealed_digest;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::command::{Action, Command, Escrow, Reply, ResealedKey, Reveal};
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::callers::source::Credential;
+use strongroom_domain::cluster::reseal::{ResealedKey, sealed_digest};
+use strongroom_domain::computers;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::escrow::Escrow;
 use strongroom_domain::keys::sealer::KeyPlace;
-use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::many::RevealMany;
+use strongroom_domain::reveals::tallies::RevealTally;
 use strongroom_domain::state::StateExt as _;
-use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_domain::testing::{apply, command, escrow, identity, initialize, machine, reveal};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::{DeviceId, LogPosition, MachineId, RequestId, Role};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::{Fingerprint, Sealed};
@@ -69,7 +72,7 @@ impl Tail {
     }
 
     fn key(&self, number: u128) -> Option<KeyRecord> {
-        lookup::key(&self.rows, escrow(number).key_id).unwrap()
+        keys::key(&self.rows, escrow(number).key_id).unwrap()
     }
 
     fn state_of(&self, number: u128) -> Option<KeyState> {
@@ -77,7 +80,7 @@ impl Tail {
     }
 
     fn is_rotation_due(&self) -> bool {
-        lookup::machine(&self.rows, &machine()).unwrap().unwrap().rotation_owed_since.is_some()
+        computers::machine(&self.rows, &machine()).unwrap().unwrap().rotation_owed_since.is_some()
     }
 
     /// For each reveal in the audit trail, whether its key was shown.
@@ -96,7 +99,7 @@ fn a_whole_history_begins_at_todays_level_and_each_raise_keeps_its_audit_record(
     let mut tail = Tail::new();
     tail.run(Role::Node, Action::RaiseFeatureLevel(FeatureLevel(12)));
     tail.run(Role::Auditor, Action::RaiseFeatureLevel(FeatureLevel(14)));
-    assert_eq!(lookup::feature_level(&tail.rows).unwrap(), FeatureLevel::FIRST);
+    assert_eq!(features::feature_level(&tail.rows).unwrap(), FeatureLevel::FIRST);
     assert_eq!((tail.level, tail.state_of(1)), (FeatureLevel(12), Some(KeyState::Active)));
     let events = Vec::from_iter(tail.rows.all::<AuditRecord>().into_iter().map(|record| record.event));
     let raised = AuditEvent::FeatureLevelRaised { level: FeatureLevel(12) };
@@ -109,7 +112,7 @@ fn a_device_that_is_named_behind_the_address_is_not_trusted_like_a_certificate_i
     let mut sent = command(9, Role::Agent, Action::Escrow(escrow(2)));
     (sent.by, sent.source.credential) = (identity(Role::Agent, "PC-0001"), Credential::Device(device));
     tail.execute(&sent);
-    let access = lookup::access(&tail.rows, &machine()).unwrap().unwrap();
+    let access = computers::access(&tail.rows, &machine()).unwrap().unwrap();
     assert!(access.device(device).is_some() && !access.is_authoritative(Some(device)));
 }
 

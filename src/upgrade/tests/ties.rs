@@ -1,19 +1,23 @@
 //! What becomes of the sign-ins of level 14. The states in `testdata/levels.lz4` are too old to have days of use.
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::credentials::source::Credential;
-use strongroom_domain::access::disclosure::reason_for;
-use strongroom_domain::access::records::assignments::EndCause;
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::command::{Action, Command, Escrow, SetPolicy};
+use strongroom_domain::callers::reason::{EndCause, Reason};
+use strongroom_domain::callers::source::Credential;
 use strongroom_domain::compliance::ReportRules;
 use strongroom_domain::compliance::rules::FormerPolicy;
+use strongroom_domain::computers::{self, Computer};
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::imports::key_rows;
+use strongroom_domain::keys::{self, sealer};
+use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reports::census::MachineLine;
-use strongroom_domain::reports::{Bundle, MachineQuery, lookup};
-use strongroom_domain::state::StateExt as _;
+use strongroom_domain::reports::{Bundle, MachineQuery};
+use strongroom_domain::reveals;
+use strongroom_domain::reveals::decide::reason_for;
 use strongroom_domain::state::features::FeatureLevelRecord;
-use strongroom_domain::state::keyed::KeyedRow as _;
-use strongroom_domain::testing::{command, escrow, identity, initialize, machine};
+use strongroom_domain::state::keyed::{self, KeyedRow as _};
+use strongroom_domain::state::{self, StateExt as _, decision};
+use strongroom_domain::testing::{self, command, escrow, identity, initialize, machine};
 use strongroom_values::ids::{DeviceId, LogPosition, Role, Timestamp, UserName};
 use strongroom_values::tally::DAY_MS;
 
@@ -107,7 +111,7 @@ impl Old {
 
     /// The answer for the key of the first computer.
     fn reason(&self, user: &str) -> Reason {
-        let key = lookup::key(&self.rows, escrow_of(0).key_id).unwrap().unwrap();
+        let key = keys::key(&self.rows, escrow_of(0).key_id).unwrap().unwrap();
         reason_for(&self.rows, &key, &name(user), self.noon(10)).unwrap()
     }
 }
@@ -165,7 +169,7 @@ fn a_record_in_doubt_gets_no_ties_and_its_keys_are_held() {
         let mut old = Old::with_computers(1).signed_in(0, ADA, &[1, 2, 3]);
         old.usage().renames.lost.push(LostRename { is_sorted });
         let ties = old.upgraded_on(6).ties;
-        let decisions = strongroom_domain::salvage::Decision::list(&old.rows, &[], None, 9).unwrap();
+        let decisions = decision::Decision::list(&old.rows, &[], None, 9).unwrap();
         (ties, decisions.iter().any(|decision| decision.at == Timestamp(u64::MAX)))
     };
     assert_eq!([false, true].map(upgraded), [(0, true), (1, false)]);
@@ -173,8 +177,9 @@ fn a_record_in_doubt_gets_no_ties_and_its_keys_are_held() {
 
 #[test]
 fn a_reveal_in_the_old_log_to_a_user_without_a_tie_is_recorded_as_shown() {
-    use strongroom_domain::audit::{AuditEvent, AuditRecord};
-    use strongroom_domain::command::Reveal;
+    use reveals::Reveal;
+    use strongroom_domain::audit::AuditRecord;
+    use strongroom_domain::trail::AuditEvent;
 
     let mut old = Old::with_computers(1).signed_in(0, ADA, &[1]);
     old.upgraded_on(2);
@@ -214,19 +219,20 @@ fn a_day_before_the_upgrade_has_the_users_and_the_policy_of_that_day() {
     let rules = ReportRules::read(&old.rows).unwrap();
     let stale_days = [1, 3, 6, 8].map(|day| rules.at(Some(old.noon(day))).map(|then| then.policy.stale_days));
     assert_eq!(stale_days, [Some(30), Some(7), None, Some(30)], "the OUs of day 6 are not known");
-    let bundle = Bundle::read(&old.rows, lookup::machine(&old.rows, &machine()).unwrap().unwrap()).unwrap();
+    let bundle =
+        Bundle::read(&old.rows, computers::machine(&old.rows, &machine()).unwrap().unwrap()).unwrap();
     let line = MachineLine::judge(&bundle, &MachineQuery::of_all(Some(old.noon(3)), old.noon(8)), &rules);
     assert_eq!(line.unwrap().users, [name(ADA)]);
 }
 
 #[test]
 fn a_row_does_not_tie_a_name_that_was_erased_before_the_upgrade() {
-    use strongroom_domain::command::ImportedKey;
-    use strongroom_domain::keys::sealer::NoSealer;
-    use strongroom_domain::state::Table;
-    use strongroom_domain::state::keyed::KeyedRow;
-    use strongroom_domain::testing::plain;
+    use key_rows::ImportedKey;
+    use keyed::KeyedRow;
+    use sealer::NoSealer;
+    use state::Table;
     use strongroom_values::digest::Canonical;
+    use testing::plain;
 
     #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
     struct Decision {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use strongroom_domain::audit::journal::JournalEntry;
+use strongroom_domain::reveals::journal::JournalEntry;
 use strongroom_node::disk::journal::{Journal, JournalError};
 use strongroom_node::seal::{Keyring, NodeKey};
 use strongroom_protocol::signed::checkpoint::Checkpoint;

@@ -4,24 +4,27 @@ use std::fmt::Debug;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use strongroom_domain::access::approvals::reveal::{Approval, UsedApproval};
-use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
-use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::audit::journal::{JournalEntry, ReconciledEntry};
+use strongroom_domain::approvals::reveal::Approval;
 use strongroom_domain::audit::{AuditRecord, Heads};
 use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
-use strongroom_domain::command::requests::{RequestRow, RequestSlot};
-use strongroom_domain::command::{Action, Answer, Command};
-use strongroom_domain::compliance::exemption::ExemptionTally;
-use strongroom_domain::compliance::{CompliancePolicyRecord, Exemption};
+use strongroom_domain::compliance::CompliancePolicyRecord;
+use strongroom_domain::compliance::exemptions::ExemptionTally;
+use strongroom_domain::computers::exemption::Exemption;
+use strongroom_domain::computers::inventory::InventoryRecord;
+use strongroom_domain::computers::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
+use strongroom_domain::computers::{self, MachineRecord, UserMachine};
+use strongroom_domain::context::requests::{RequestRow, RequestSlot};
+use strongroom_domain::denials::DenialTally;
+use strongroom_domain::dispatch::{Action, Answer, Command};
 use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
-use strongroom_domain::machines::inventory::InventoryRecord;
-use strongroom_domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
-use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::PolicyRecord;
+use strongroom_domain::reveals::approval::UsedApproval;
+use strongroom_domain::reveals::journal::{JournalEntry, ReconciledEntry};
+use strongroom_domain::reveals::tallies::RevealTally;
+use strongroom_domain::salvage::unapplied::Unapplied;
 use strongroom_domain::state::Row;
 use strongroom_domain::state::features::FeatureLevelRecord;
-use strongroom_domain::testing;
+use strongroom_domain::{people, testing};
 use strongroom_node::raft::leader::Forwarded;
 use strongroom_store::applied::Applied;
 use strongroom_store::block::{self, Block, LAST_BOUND, Packer};
@@ -87,8 +90,8 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         FeatureLevelRecord,
         PolicyRecord,
         MachineRecord,
-        strongroom_domain::access::MachineAccess,
-        strongroom_domain::access::people::Person,
+        computers::MachineAccess,
+        people::Person,
         UserMachine,
         LastContact,
         InventoryRecord,

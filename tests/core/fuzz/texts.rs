@@ -10,15 +10,14 @@ use strongroom_client::EndpointAddress;
 use strongroom_config::Config;
 use strongroom_domain::audit::{AuditRecord, line};
 use strongroom_domain::compliance::CompliancePolicy;
-use strongroom_domain::machines::reported::MachineReport;
+use strongroom_domain::computers::reported::MachineReport;
 use strongroom_domain::policy::document::Policy;
 use strongroom_import as import;
 use strongroom_import::{ImportDefaults, ImportFormat, LINE_MAX_BYTES};
 use strongroom_trail::line::link;
 use strongroom_values::ids::{ClusterName, Identity, KeyId, MachineId, UserName, VolumeId};
 use strongroom_values::secret::Secret;
-use strongroom_values::secrets;
-use strongroom_values::secrets::{SecretKind, bitlocker, filevault, luks};
+use strongroom_values::secrets::{self, SecretKind, bitlocker, filevault, luks};
 
 use crate::{Bound, SMALL, fuzz};
 
@@ -109,7 +108,7 @@ fn a_document_is_refused_or_reads_back() {
 
 /// The examples of the schema.
 fn reports() -> Vec<Vec<u8>> {
-    let schema = include_str!("../../../src/domain/machines/reported/report.schema.json");
+    let schema = include_str!("../../../src/domain/computers/reported/report.schema.json");
     let schema: serde_json::Value = serde_json::from_str(schema).expect("JSON");
     let examples = schema["examples"].as_array().expect("examples");
     examples.iter().map(|example| serde_json::to_vec_pretty(example).expect("JSON")).collect()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use openraft::AsyncRuntime as _;
-use strongroom_domain::command::{Action, Command, Reply};
+use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_node::raft::Committed;
 use strongroom_values::ids::NodeId;
 

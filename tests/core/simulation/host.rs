@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use openraft::AsyncRuntime as _;
 use openraft::raft::VoteRequest;
-use strongroom_domain::command::{Action, Command};
+use strongroom_domain::dispatch::{Action, Command};
 use strongroom_replication::ReplicaOptions;
 use strongroom_replication::disk_loss::recovering::VotingState;
 use strongroom_replication::sequencer::Sequencer;

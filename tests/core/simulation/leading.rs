@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use openraft::AsyncRuntime as _;
-use strongroom_domain::command::{Answer, Command};
+use strongroom_domain::dispatch::{Answer, Command};
 use strongroom_node::raft::Committed;
 use strongroom_node::raft::consensus::decide::decide;
 use strongroom_replication::sequencer::{Draft, WriteError};

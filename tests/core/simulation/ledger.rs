@@ -7,12 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
-use strongroom_domain::audit;
-use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::command::{Answer, Command};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::dispatch::{Answer, Command};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::SameBytes;
+use strongroom_domain::trail;
 use strongroom_replication::storage::Storage;
 use strongroom_replication::storage::log_store::{log_id, position};
 use strongroom_replication::types::{LogId, Vote};
@@ -201,9 +200,9 @@ impl Ledger {
         {
             self.parted(format!("node {node} is not what a replay gives: {difference}"));
         }
-        let heads = lookup::heads(&view).expect("read");
+        let heads = audit::heads(&view).expect("read");
         let records: Vec<AuditRecord> = AuditRecord::after(&view, 0, usize::MAX).expect("read");
-        let reached = audit::follow(&records, ChainHead::default());
+        let reached = trail::follow(&records, ChainHead::default());
         if reached != Ok(heads.audit) {
             self.parted(format!("node {node}: the audit chain leads to {reached:?}, not {:?}", heads.audit));
         }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{AsyncRuntime as _, ChangeMembers};
-use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
-use strongroom_domain::command::{Action, AdmitNode, RemoveNode};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster::members::{AdmitNode, RemoveNode};
+use strongroom_domain::cluster::{self, KeyringRecord, NodeRecord};
+use strongroom_domain::dispatch::Action;
 use strongroom_values::ids::{NodeId, Role};
 
 use crate::clients::Clients;
@@ -143,7 +143,7 @@ impl Change {
     /// The keyring that follows the one that is committed.
     fn next_keyring(&self, new_versions: u32) -> KeyringRecord {
         let ledger = self.world.ledger();
-        let stored = lookup::keyring(ledger.state()).expect("memory does not fail");
+        let stored = cluster::keyring(ledger.state()).expect("memory does not fail");
         let (generation, version) =
             stored.map_or((0, 1), |stored| (stored.generation, stored.current_key_version));
         KeyringRecord {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use openraft::AsyncRuntime as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
-use strongroom_domain::command::Action;
+use strongroom_domain::dispatch::Action;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_replication::disk_loss::fork::{confirms, contradicts, follows_another, leads};
 use strongroom_replication::disk_loss::recovering::VotingState;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime as _;
-use strongroom_domain::apply::missing;
-use strongroom_domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::salvage::keys::{SalvageOutcome, SalvagedKey, missing};
 use strongroom_replication::disk_loss::recovering::VotingState;
 use strongroom_store::replaced::Replaced;
 use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
@@ -66,7 +66,7 @@ impl Life {
 
     fn lacking(&self, keys: Vec<KeyRecord>) -> io::Result<Vec<SalvagedKey>> {
         let view = self.storage()?.state_store.view().expect("it is open");
-        let current = lookup::keyring(&view).expect("read").map_or(1, |keyring| keyring.current_key_version);
+        let current = cluster::keyring(&view).expect("read").map_or(1, |keyring| keyring.current_key_version);
         let salvaged = keys.into_iter().filter_map(|mut key| {
             let package_bytes = package_bytes(&key.sealed_package);
             let id = missing(&view, key.id, &key.fingerprint, package_bytes).expect("read")?;
@@ -84,5 +84,5 @@ impl Life {
 /// It does not open.
 pub fn keys_of(state: &Replaced) -> io::Result<Vec<KeyRecord>> {
     let view = state.view()?;
-    Ok(lookup::keys_after(&view, None, usize::MAX).expect("read"))
+    Ok(keys::keys_after(&view, None, usize::MAX).expect("read"))
 }

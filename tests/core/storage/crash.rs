@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use strongroom_domain::command::Reply;
+use strongroom_domain::dispatch::Reply;
 use strongroom_domain::state::State as _;
 use strongroom_domain::testing::apply;
 use strongroom_replication::storage::StorageOptions;

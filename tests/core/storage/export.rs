@@ -3,20 +3,19 @@
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use strongroom_domain::command::Action;
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::reported::{MachineReport, history};
+use strongroom_domain::dispatch::Action;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::machines::reported::{MachineReport, history};
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_node::disk::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_replication::storage::StorageOptions;
-use strongroom_store::StoreError;
 use strongroom_store::export::RowSink;
-use strongroom_store::format::{self};
 use strongroom_store::scan::ScanLimits;
 use strongroom_store::spool::{SpoolLimits, Spools};
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
+use strongroom_store::{StoreError, format};
 use strongroom_values::ids::{KeyId, Role, Timestamp};
 
 use super::sample;

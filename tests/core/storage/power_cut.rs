@@ -5,9 +5,9 @@ use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
-use strongroom_domain::command::{Action, Command};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::reveals::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom_node::disk::journal::{Journal, JournalError};
 use strongroom_replication::storage::StorageOptions;
 use strongroom_store::directory::DataDir;

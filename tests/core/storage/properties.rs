@@ -1,11 +1,11 @@
 //! Property tests with random sequences of operations on the store.
 
 use proptest::prelude::*;
-use strongroom_domain::command::Command;
+use strongroom_domain::computers::UserMachine;
+use strongroom_domain::dispatch::Command;
 use strongroom_domain::keys::MachineKey;
-use strongroom_domain::machines::UserMachine;
-use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::state::{self, RowsExt as _};
 use strongroom_replication::storage::StorageOptions;
 
 use super::sample;
@@ -114,7 +114,7 @@ fn pages_are_those_of_memory(node: &Node, expected: &Memory) {
             let page: Vec<MachineKey> = view.rows(&prefix, after.as_deref(), 2).unwrap();
             assert_eq!(page, expected.rows::<MachineKey>(&prefix, after.as_deref(), 2).unwrap());
             match page.last() {
-                Some(last) => after = Some(strongroom_domain::state::Row::key(last)),
+                Some(last) => after = Some(state::Row::key(last)),
                 None => break,
             }
         }

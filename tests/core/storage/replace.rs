@@ -3,6 +3,7 @@
 use std::fs;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
+use strongroom_domain::testing;
 use strongroom_replication::storage::StorageOptions;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
@@ -103,7 +104,7 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
     let applying = tokio::task::spawn_blocking(move || state_store.apply(position, entry));
     replace(&node, file).await.unwrap();
     applying.await.unwrap().unwrap();
-    strongroom_domain::testing::apply(&mut node.expected, position, &command).unwrap();
+    testing::apply(&mut node.expected, position, &command).unwrap();
     node.assert_state();
 }
 

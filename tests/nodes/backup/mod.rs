@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
-use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_trail::ChainHead;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
 use strongroom_node::server::offline::OfflineDisk;

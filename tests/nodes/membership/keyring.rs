@@ -1,9 +1,8 @@
 //! A removed node can still decrypt the keys from before its removal, but none that were escrowed later.
 
 use strongroom_config::Config;
-use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster::{self, KeyringRecord};
+use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
 use strongroom_replication::storage::{Storage, StorageOptions};
 use strongroom_store::directory::DataDir;
@@ -35,11 +34,11 @@ impl Disk {
     /// The keyring, sealed.
     fn keyring(&self) -> KeyringRecord {
         let view = self.storage.state_store.view().expect("a view");
-        lookup::keyring(&view).expect("read").expect("a keyring")
+        cluster::keyring(&view).expect("read").expect("a keyring")
     }
 
     fn record(&self, key: KeyId) -> Option<KeyRecord> {
-        lookup::key(&self.storage.state_store.view().expect("a view"), key).expect("read")
+        keys::key(&self.storage.state_store.view().expect("a view"), key).expect("read")
     }
 
     async fn close(self) -> NodeKey {

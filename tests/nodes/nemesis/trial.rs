@@ -7,9 +7,9 @@ use std::time::Duration;
 use std::{fs, slice};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use strongroom_domain::access::disclosure::REPEAT_MAX_MS;
-use strongroom_domain::audit;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::reveals::decide::REPEAT_MAX_MS;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_local_cluster::{ClusterPlan, Layout, NODES_MAX, NodePlan};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::NodeId;
@@ -254,7 +254,7 @@ impl Trial {
         let _judging = Judging;
         let records = trails.pop().expect("members");
         assert!(trails.iter().all(|trail| *trail == records), "every member has the same trail");
-        self.head = audit::follow(&records, self.head).expect("the chain is whole");
+        self.head = strongroom_domain::trail::follow(&records, self.head).expect("the chain is whole");
         let on_record = shown(&records);
         let record = clients.record();
         for (reason, how) in record.reveals() {

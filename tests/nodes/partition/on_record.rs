@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::audit;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::trail::{self, AuditEvent};
 use strongroom_protocol::proto::FindRequest;
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{Identity, KeyId, NodeId};
@@ -44,7 +44,7 @@ pub async fn check(test: &TestCluster, head: ChainHead, asked: &Asked) -> ChainH
         assert_all_held(test, node, &asked.kept).await;
         owed(test, node, asked, &shown).await;
     }
-    audit::follow(&records, head).expect("the chain is whole")
+    trail::follow(&records, head).expect("the chain is whole")
 }
 
 /// Checks reveals against their records.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_protocol::proto::Consistency;
 use strongroom_values::ids::NodeId;
 

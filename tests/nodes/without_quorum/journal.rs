@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::audit::journal::degraded::PendingEntries;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::reveals::journal::degraded::PendingEntries;
+use strongroom_domain::reveals::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom_node::disk::journal::{Journal, JournalError};
 use strongroom_protocol::proto::{FindRequest, StatusResponse};
 use strongroom_values::ids::{LogPosition, RequestId, Timestamp};

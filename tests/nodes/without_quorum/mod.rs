@@ -9,7 +9,8 @@ mod outages;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::{JournalPlace, NodeId};
 
 use crate::common::*;

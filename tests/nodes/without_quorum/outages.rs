@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::Value;
 use strongroom_client::{Client, ClientError, RecoveredKey};
-use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_protocol::proto::FindRequest;
 use strongroom_values::ids::JournalPlace;
 

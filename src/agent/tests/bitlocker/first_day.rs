@@ -1,7 +1,7 @@
 //! What a site meets on its first day: MBAM's policy, leftovers, reinstalled computers, bad firmware, and an officer's brake.
 
 use strongroom_agent::bitlocker::print_drives;
-use strongroom_domain::compliance::agent::{HardwareTest, SecureBootBinding};
+use strongroom_domain::computers::reported::agent::{HardwareTest, SecureBootBinding};
 use strongroom_values::words::TpmState;
 
 use super::policy::ENCRYPTION;

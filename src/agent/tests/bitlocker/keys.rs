@@ -1,7 +1,7 @@
 //! Escrow, adoption and rotation, and the disks of other computers.
 
 use strongroom_agent::bitlocker::self_test;
-use strongroom_domain::machines::reported::DeviceError;
+use strongroom_domain::computers::reported::DeviceError;
 use strongroom_values::words::VolumeKind;
 
 use super::*;

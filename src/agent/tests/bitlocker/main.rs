@@ -19,7 +19,7 @@ use strongroom_agent::bitlocker::{DirectoryBackup, Mode, Order, PromptBroker, Se
 use strongroom_agent::{Agent, AgentError, AgentState};
 use strongroom_config::AgentSettings;
 use strongroom_dialog::{Answer, Outcome, Questions as _, Topic, Typed};
-use strongroom_domain::machines::reported::MachineReport;
+use strongroom_domain::computers::reported::MachineReport;
 use strongroom_values::requirements::{MayChange, Requirements};
 use strongroom_values::words::Protector as Word;
 use tempfile::TempDir;

@@ -1,6 +1,6 @@
 //! Encryption by the policies of the cluster, of MBAM and of Windows.
 
-use strongroom_domain::machines::reported::Code;
+use strongroom_domain::computers::reported::Code;
 use strongroom_values::words::{Cipher, Enforcement, MachineType, TpmState};
 
 use super::*;

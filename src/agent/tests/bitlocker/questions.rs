@@ -1,6 +1,6 @@
 //! What the user is asked, and what comes of the answers.
 
-use strongroom_domain::machines::reported::Code;
+use strongroom_domain::computers::reported::Code;
 use strongroom_values::words::TpmState;
 
 use super::policy::ENCRYPTION;

@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use futures_util::stream;
 use serde_json::json;
 use strongroom_client::{BulkAnswer, Client, Deposit, ImportedDeposit, Label, MachineNoted};
-use strongroom_domain::machines::reported::DeviceError;
+use strongroom_domain::computers::reported::DeviceError;
 use strongroom_protocol::clock::now;
 use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_values::inventory::{Description, ImportedMachine};

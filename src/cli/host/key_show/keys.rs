@@ -6,10 +6,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use strongroom_domain::access::approvals::need;
 use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::reports::lookup::{self, FoundKey, FoundKeys, Query};
+use strongroom_domain::computers::need;
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::search;
+use strongroom_domain::search::find::{FoundKey, FoundKeys, Query};
 use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_node::raft::NodeError;
 use strongroom_node::seal::{Keyring, OfflineIdentity, SealError};
@@ -58,7 +59,7 @@ impl Keys {
     pub(super) fn find(&self, query: &Query) -> Result<FoundKeys, Failure> {
         let (found, none) = match self {
             Self::Backup(backup) => (
-                lookup::find(&backup.0.rows, query).map_err(NodeError::from)?,
+                search::find(&backup.0.rows, query).map_err(NodeError::from)?,
                 "the backup has no such key. Check the key ID or computer name, or try a newer backup",
             ),
             Self::Disk(disk) => (
@@ -168,7 +169,7 @@ impl Keys {
         };
         let mut after = None;
         loop {
-            let page = lookup::keys_after(rows, after, PAGE_KEYS).map_err(NodeError::from)?;
+            let page = keys::keys_after(rows, after, PAGE_KEYS).map_err(NodeError::from)?;
             let Some(last) = page.last() else { return Ok(()) };
             after = Some(last.id);
             page.iter().try_for_each(&mut *visit)?;

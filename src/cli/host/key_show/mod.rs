@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use strongroom_domain::keys::prefix::KeyIdPrefix;
-use strongroom_domain::reports::lookup::{FoundKeys, Query};
+use strongroom_domain::search::find::{FoundKeys, Query};
 use strongroom_node::backup::Backup;
 use strongroom_node::raft::now;
 use strongroom_node::seal::OfflineIdentity;

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use strongroom_config::{Config, IdentityFile};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
 use strongroom_domain::salvage::Revealers;
 use strongroom_node::backup::{Backup, BackupContents, BackupError, DiskState};
 use strongroom_node::seal::{Keyring, missing_plugins};
@@ -84,7 +84,7 @@ impl State {
         let plan = restore::plan_with(&empty, &self.contents, order.is_copy, keyring).await?;
 
         let rows = &self.contents.rows;
-        let members = lookup::nodes(rows).and_then(|members| Ok((members, lookup::departed(rows)?)));
+        let members = cluster::nodes(rows).and_then(|members| Ok((members, cluster::departed(rows)?)));
         let (mut members, departed) = members.map_err(BackupError::from)?;
         members.retain(|member| departed.iter().all(|gone| gone.id != member.id));
         let mut outcome = self.outcome(config, file, order);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use clap::Args;
 use strongroom_config::{DirectorySettings, Loaded, Overrides};
 use strongroom_directory::{AccountState, Directory, DirectoryError, PEOPLE, PERSON_ATTRIBUTES, Search};
-use strongroom_domain::access::people::accounts::AccountStatus;
+use strongroom_domain::people::accounts::AccountStatus;
 use strongroom_import::{AccountRow, ImportFormat};
 use strongroom_protocol::clock::now;
 use strongroom_values::ids::{Invalid, Timestamp};

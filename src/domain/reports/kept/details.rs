@@ -10,10 +10,10 @@ use strongroom_values::words::Status;
 use super::KeptCensus;
 use super::entry::{IDENTITY, TextKind, cells};
 use super::list::COUNTED_SEGMENTS_MAX;
+use super::needle::fold;
 use super::segment::Segment;
 use super::select::Selection;
 use crate::reports::enterprise::DETAILS;
-use crate::reports::search::term::fold;
 
 /// The columns of the details that are read here, in their order there.
 const READ: [&str; 3] = ["status", "model", "error"];

@@ -7,15 +7,15 @@ use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 
 use super::mark::Mark;
+use super::names::search_lines;
 use super::recheck_times::recheck_times;
 use crate::compliance::ReportRules;
-use crate::compliance::past::Users;
-use crate::machines::reported::history::HISTORY_MAX_DAYS;
+use crate::computers::past::Users;
+use crate::computers::reported::history::HISTORY_MAX_DAYS;
 use crate::reports::census::TREND_WEEKS;
 use crate::reports::enterprise::{DETAILS, details_row};
 use crate::reports::findings::{FINDINGS, findings};
 use crate::reports::judged::{JudgedMachine, description};
-use crate::reports::search::names::search_lines;
 use crate::reports::{Bundle, Cell, Column, Condition, MachineQuery, migration};
 
 /// A day in UTC, counted from 1970.

@@ -13,11 +13,12 @@ use strongroom_values::ids::{LogPosition, Timestamp};
 
 use super::entry::NewEntry;
 use super::{ChangedRows, KeptCensus};
-use crate::compliance::ReportRules;
-use crate::compliance::sender::RevokedKeys;
+use crate::compliance::{self, ReportRules};
+use crate::computers::MachineRecord;
+use crate::enrolment::RevokedKeys;
 use crate::keys::KeyRecord;
-use crate::machines::MachineRecord;
-use crate::reports::{Bundle, MachineQuery, lookup};
+use crate::policy;
+use crate::reports::{Bundle, MachineQuery};
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most machines that one step reads for each purpose: some milliseconds.
@@ -182,8 +183,8 @@ impl CensusKeeper {
     }
 
     fn read_rules(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
-        let compliance = lookup::compliance_policy_record(rows)?.map_or(0, |record| record.version);
-        let versions = (compliance, lookup::policy_version(rows)?, RevokedKeys::read(rows)?.0.len());
+        let compliance = compliance::compliance_policy_record(rows)?.map_or(0, |record| record.version);
+        let versions = (compliance, policy::policy_version(rows)?, RevokedKeys::read(rows)?.0.len());
         // A state that was replaced may have other rules under the same versions.
         if versions != self.rule_versions || self.recount == Recount::Due {
             let new = ReportRules::read(rows)?;

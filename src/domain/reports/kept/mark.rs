@@ -24,7 +24,7 @@ const _: () = assert!(FIRST_REASON + ReasonKind::ALL.len() <= u32::BITS as usize
 
 /// The lowest bits are the [`LOW_FINDINGS`], the most urgent first. The default is the mark of a machine that does not count.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::reports) struct Mark(pub u64);
+pub(crate) struct Mark(pub u64);
 
 impl Mark {
     pub fn of(verdict: &Verdict, findings: impl Iterator<Item = FindingKind>) -> Self {

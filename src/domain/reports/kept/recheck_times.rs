@@ -6,12 +6,13 @@
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 
-use crate::access::computer::keys::counts_as_clone_until;
-use crate::compliance::agent_record::AgentRecord;
-use crate::compliance::past::{Fact, FactKind, FormerFact};
+use crate::compliance::ReportRules;
 use crate::compliance::rules::Periods;
-use crate::compliance::{Exemption, ReportRules};
-use crate::machines::reported::ComplianceChange;
+use crate::computers::devices::agent_record::AgentRecord;
+use crate::computers::exemption::Exemption;
+use crate::computers::keys::counts_as_clone_until;
+use crate::computers::past::{Fact, FactKind, FormerFact};
+use crate::computers::reported::ComplianceChange;
 use crate::reports::Bundle;
 
 /// The times, in any order.

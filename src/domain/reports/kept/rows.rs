@@ -6,7 +6,7 @@ use super::KeptCensus;
 use super::entry::{OTHER_NAMES, RowJoiner, TextKind, identity_cells};
 use super::segment::{Packed, Segment};
 use super::select::{admits, parsed};
-use crate::access::credentials::scope::Scope;
+use crate::callers::scope::Scope;
 use crate::reports::{MachineQuery, ReportKind};
 
 /// The rows of a report. They hold only the columns that are still to be read. If they held the census, a slow reader

@@ -13,7 +13,7 @@ use super::entry::{TextKind, day_of, id_in, identity_cells};
 use super::mark::{Mark, MarkFilter};
 use super::segment::{Segment, Texts};
 use super::totals::Counts;
-use crate::access::credentials::scope::Scope;
+use crate::callers::scope::Scope;
 use crate::reports::enterprise::Overview;
 use crate::reports::kept::Figures;
 use crate::reports::{Cell, MachineFilter};

@@ -1,4 +1,4 @@
-//! The figures of a census, for any [scope](crate::access::credentials::scope).
+//! The figures of a census, for any [scope](crate::computers::scope).
 //!
 //! Groups may overlap. So machines are counted by the combination of groups that they are in, each once.
 
@@ -14,7 +14,7 @@ use super::KeptCensus;
 use super::entry::{Day, Entry, TextKind, day_of, past_marks};
 use super::mark::Mark;
 use super::select::Selection;
-use crate::access::credentials::scope::Scope;
+use crate::callers::scope::Scope;
 use crate::reports::census::{BY_URGENCY, TREND_WEEKS, UNPROTECTED};
 use crate::reports::{Condition, MachineQuery};
 

@@ -5,17 +5,17 @@ use strongroom_values::ids::{Identity, JournalPlace, KeyId, LogPosition, Request
 use uuid::Uuid;
 
 use super::{BEGINNING_MS, Outcome, Script, full, id, identity, optional, or_none};
-use crate::access::approvals::reveal::DecideApproval;
-use crate::access::credentials::source::RecordedSource;
-use crate::access::disclosure::RevealRequest;
-use crate::audit::journal::approvals::open_approvals;
-use crate::audit::journal::degraded::{
+use crate::callers::source::RecordedSource;
+use crate::dispatch::{Action, Command};
+use crate::reveals::approval::DecideApproval;
+use crate::reveals::decide::RevealRequest;
+use crate::reveals::journal::approvals::open_approvals;
+use crate::reveals::journal::degraded::{
     DegradedOutcome, PendingEntries, Situation, judge_approval, judge_reveal,
 };
-use crate::audit::journal::{JournalEntry, JournalEvent};
-use crate::audit::key_requests;
-use crate::command::{Action, Command};
-use crate::reports::lookup;
+use crate::reveals::journal::{self, JournalEntry, JournalEvent};
+use crate::state::memory;
+use crate::trail::key_requests;
 
 #[derive(Default)]
 pub(super) struct NodeJournal {
@@ -129,7 +129,7 @@ impl Script {
         }
         let state = &self.state;
         let journal = self.journals.entry(node).or_default();
-        let on_record = |entry: &&JournalEntry| matches!(lookup::reconciled(state, entry), Ok(Some(_)));
+        let on_record = |entry: &&JournalEntry| matches!(journal::reconciled(state, entry), Ok(Some(_)));
         let done = journal.entries.iter().take_while(on_record).count();
         journal.entries.drain(..done);
         text.push(format!("{} left", journal.entries.len()));
@@ -144,7 +144,7 @@ impl Script {
         &mut self,
         call: &Call,
         decide: impl FnOnce(
-            &crate::state::memory::Memory,
+            &memory::Memory,
             &PendingEntries<'_>,
             &Situation<'_>,
         ) -> Outcome<Result<JournalEvent, DegradedOutcome>>,

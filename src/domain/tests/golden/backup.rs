@@ -5,8 +5,9 @@ use strongroom_values::ids::{ClusterId, Timestamp};
 use uuid::Uuid;
 
 use super::{Outcome, keyring, node, optional, required};
-use crate::cluster::backup::{BackupPoint, DrillOutcome, RestoreCluster, backup_records};
-use crate::command::{Action, BackupAction};
+use crate::backups::commands::BackupAction;
+use crate::backups::{BackupPoint, DrillOutcome, RestoreCluster, backup_records};
+use crate::dispatch::Action;
 use crate::state::memory::Memory;
 
 pub(super) fn action(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {

@@ -10,15 +10,20 @@ use strongroom_values::words::{
 };
 
 use super::{Outcome, at, id, ids, optional, or_none, required};
-use crate::command::{
-    Action, Contact, DecideExemption, ImportOutcome, RequestExemption, SetPolicy, UploadOutcome,
+use crate::compliance::exemptions::{DecideExemption, RequestExemption};
+use crate::compliance::upload::{Contact, UploadOutcome};
+use crate::computers::exemption::ExemptionRuling;
+use crate::computers::reported::{
+    DeviceError, DevicePolicy, MachineReport, Merged, ReportTime, VolumeReport,
 };
-use crate::compliance::ExemptionRuling;
-use crate::machines::reported::{DeviceError, DevicePolicy, MachineReport, Merged, ReportTime, VolumeReport};
+use crate::dispatch::Action;
+use crate::import_log::ImportOutcome;
+use crate::policy::commands::SetPolicy;
 use crate::reports::judged::JudgedMachine;
-use crate::reports::{Bundle, MachineFilter, MachineQuery, ReportKind, lookup};
+use crate::reports::{Bundle, MachineFilter, MachineQuery, ReportKind};
 use crate::state::memory::Memory;
 use crate::testing::plain;
+use crate::{compliance, computers};
 
 pub(super) fn put(args: &mut ArgumentConsumer<'_>, told: Timestamp) -> Outcome<Action> {
     let mut reports = Vec::new();
@@ -194,7 +199,7 @@ pub(super) fn describe(outcomes: &[UploadOutcome]) -> String {
 pub(super) fn judge(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Timestamp) -> Outcome {
     let as_of = optional::<u64>(args, "as-of")?.map(at);
     let now = optional::<u64>(args, "now")?.map_or(now, at);
-    let Some(machine) = lookup::machine(state, &required(args, "machine")?)? else {
+    let Some(machine) = computers::machine(state, &required(args, "machine")?)? else {
         return Ok("no machine".to_owned());
     };
     let query = MachineQuery {
@@ -205,7 +210,7 @@ pub(super) fn judge(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Timest
         stale_days: None,
         names_users: true,
     };
-    let (bundle, rules) = (Bundle::read(state, machine)?, crate::compliance::ReportRules::read(state)?);
+    let (bundle, rules) = (Bundle::read(state, machine)?, compliance::ReportRules::read(state)?);
     let Some(judged) = JudgedMachine::new(&bundle, &query, &rules) else {
         return Ok("no machine yet".to_owned());
     };
@@ -226,7 +231,7 @@ pub(super) fn judge(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Timest
 
 /// The changes of state that are kept of a machine.
 pub(super) fn history(state: &Memory, args: &mut ArgumentConsumer<'_>) -> Outcome {
-    let changes = lookup::compliance_changes(state, &required(args, "machine")?)?;
+    let changes = computers::compliance_changes(state, &required(args, "machine")?)?;
     let mut text = String::new();
     for change in changes {
         write!(text, "{} {}", change.at, change.state.enforcement)?;

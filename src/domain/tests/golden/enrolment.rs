@@ -5,8 +5,9 @@ use strongroom_values::ids::EnrolmentKeyId;
 use uuid::Uuid;
 
 use super::{Outcome, optional, required};
-use crate::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope, is_enrolled};
-use crate::command::Action;
+use crate::computers::devices::enrolled::{EnrolmentScope, is_enrolled};
+use crate::dispatch::Action;
+use crate::enrolment::EnrolmentAction;
 use crate::state::memory::Memory;
 
 pub(super) fn create(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {

@@ -49,6 +49,7 @@
 //! last answer is shown. `by=role/name` is who asks, `by=cluster:role/name` one of
 //! another cluster. `HEX` is repeated until an id is full.
 
+mod alone;
 mod backup;
 mod compliance;
 mod enrolment;
@@ -70,23 +71,28 @@ use strongroom_values::refusal::Refusal;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use uuid::Uuid;
 
-use crate::access::approvals::reveal::DecideApproval;
-use crate::access::credentials::source::{Credential, RecordedSource, Source};
-use crate::apply::sealed_digest;
-use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
-use crate::audit::{AuditRecord, follow};
+use crate::audit::{self, AuditRecord};
+use crate::backups::recover::RecoverCluster;
+use crate::callers::source::{Credential, RecordedSource, Source};
+use crate::cluster::members::{AdmitNode, Initialize, RemoveNode};
+use crate::cluster::reseal::{Reseal, ResealedKey, sealed_digest};
 use crate::cluster::{KeyringRecord, NodeRecord};
-use crate::command::{
-    Action, AdmitNode, Command, ConfirmKey, Escrow, EscrowAnswer, Escrowed, ImportedKey, Initialize,
-    RecoverCluster, RemoveNode, Reply, Reseal, ResealedKey, Reveal, ReviewedMachine, SetPolicy,
-};
-use crate::keys::rotation;
-use crate::reports::lookup;
+use crate::computers::keys::owed;
+use crate::dispatch::{Action, Command, Reply};
+use crate::escrow::{Escrow, Escrowed};
+use crate::filing::rotation::ConfirmKey;
+use crate::imports::key_rows::{EscrowAnswer, ImportedKey};
+use crate::naming::review::ReviewedMachine;
+use crate::policy::commands::SetPolicy;
+use crate::reveals::Reveal;
+use crate::reveals::approval::DecideApproval;
+use crate::reveals::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
+use crate::search::{self, find};
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
 use crate::testing::{apply_to_end, imported, plain};
-
-mod alone;
+use crate::trail::follow;
+use crate::{computers, keys, policy};
 
 type Outcome<T = String> = Result<T, Box<dyn Error>>;
 
@@ -224,7 +230,7 @@ impl goldenscript::Runner for Script {
             "standing" => self.standing(&mut args)?,
             "policy" => self.apply(&mut args, "officer/olga", set_policy)?,
             "reconcile" => {
-                let policy_version = lookup::policy_version(&self.state)?;
+                let policy_version = policy::policy_version(&self.state)?;
                 self.apply(&mut args, "node/2", |args| reconcile(args, drawn, policy_version))?
             }
             "recover-cluster" => self.apply(&mut args, "node/1", recover_cluster)?,
@@ -294,31 +300,24 @@ impl Script {
     }
 
     fn find(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
-        let query = lookup::Query {
+        let query = find::Query {
             key_id_prefix: optional(args, "key")?,
             machine: optional(args, "machine")?,
             user: optional(args, "user")?,
             limit: optional(args, "limit")?.unwrap_or(0),
             names_asked_only: optional(args, "asked-only")?.unwrap_or(false),
-            domains: lookup::policy(&self.state)?.domains,
+            domains: policy::policy(&self.state)?.domains,
             ..Default::default()
         };
         let query = match optional(args, "seen-by")? {
             Some(user) => query.seen_by(user),
             None => query,
         };
-        let found = lookup::find(&self.state, &query)?;
+        let found = search::find(&self.state, &query)?;
         let mut text = String::new();
         for found in found.keys {
-            let lookup::FoundKey {
-                key,
-                history,
-                made_at,
-                owes_since,
-                users,
-                rotation_owed_since,
-                is_on_disk,
-            } = found;
+            let find::FoundKey { key, history, made_at, owes_since, users, rotation_owed_since, is_on_disk } =
+                found;
             write!(text, "{} {} {} {} {}", key.id, key.machine, key.volume, key.kind, key.state)?;
             let users: Vec<String> = users.iter().map(ToString::to_string).collect();
             write!(text, " users={}", users.join(","))?;
@@ -347,8 +346,8 @@ impl Script {
 
     fn standing(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
         let id = required(args, "machine")?;
-        let Some(machine) = lookup::machine(&self.state, &id)? else { return Ok("no machine".to_owned()) };
-        let standing = rotation::status(&self.state, &machine)?;
+        let Some(machine) = computers::machine(&self.state, &id)? else { return Ok("no machine".to_owned()) };
+        let standing = owed::status(&self.state, &machine)?;
         let mut text = format!("owed since {}\n", or_none(standing.owed_since));
         for (key, owes) in standing.keys {
             writeln!(text, "{} {} {} {} owes={}", key.id, key.volume, key.kind, key.state, or_none(owes))?;
@@ -358,8 +357,8 @@ impl Script {
 
     /// The audit trail, in the words of its export.
     fn audit(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
-        let records = AuditRecord::after(&self.state, 0, lookup::AUDIT_PAGE_MAX)?;
-        assert_eq!(follow(&records, ChainHead::default())?, lookup::heads(&self.state)?.audit);
+        let records = AuditRecord::after(&self.state, 0, audit::AUDIT_PAGE_MAX)?;
+        assert_eq!(follow(&records, ChainHead::default())?, audit::heads(&self.state)?.audit);
         let mut text = String::new();
         for record in records.into_iter().skip(optional(args, "after")?.unwrap_or(0)) {
             let line: Value = serde_json::from_str(&record.line())?;
@@ -551,7 +550,7 @@ fn resealed(
     let mut keys = Vec::new();
     for digits in args.take_key("keys").unwrap_or_default().split('/').filter(|digits| !digits.is_empty()) {
         let key_id = KeyId(full(digits)?);
-        let mut key = lookup::key(state, key_id)?.ok_or("no such key")?;
+        let mut key = keys::key(state, key_id)?.ok_or("no such key")?;
         if let Some(was) = was {
             key.sealed.key_version = was;
         }

@@ -6,13 +6,14 @@ use goldenscript::ArgumentConsumer;
 use strongroom_values::ids::Timestamp;
 
 use super::{Outcome, at, optional, required};
-use crate::audit::query::{Filter, Window};
-use crate::machines::MachineRecord;
+use crate::computers::MachineRecord;
 use crate::reports::query::stale_days;
 use crate::reports::{
-    AuditedRequest, Cell, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind, lookup,
+    self, AuditedRequest, Cell, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind,
 };
 use crate::state::memory::Memory;
+use crate::trail::query::{Filter, Window};
+use crate::{audit, compliance, keys};
 
 pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Timestamp) -> Outcome {
     let kind: ReportKind = required(args, "report")?;
@@ -40,11 +41,11 @@ pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Times
         names_users: optional(args, "users")?.unwrap_or(true),
     };
     let only: Option<String> = optional(args, "machine")?;
-    let mut report = ReportBuilder::new(query, crate::compliance::ReportRules::read(state)?);
+    let mut report = ReportBuilder::new(query, compliance::ReportRules::read(state)?);
     let mut rows: Vec<Vec<Cell>> = Vec::new();
     for machine in state.all::<MachineRecord>()? {
         if only.as_ref().is_none_or(|only| machine.id.as_str() == only) {
-            rows.extend(report.add(&crate::reports::Bundle::read(state, machine)?));
+            rows.extend(report.add(&reports::Bundle::read(state, machine)?));
         }
     }
     rows.extend(report.finish());
@@ -60,7 +61,7 @@ fn recovery_audit(state: &Memory, args: &mut ArgumentConsumer<'_>) -> Outcome {
         user: optional(args, "user")?,
     };
     let begin = Filter { since: filter.since, ..Filter::default() };
-    let head = lookup::heads(state)?.audit.sequence;
+    let head = audit::heads(state)?.audit.sequence;
     let mut window = Window { after: 0, to: head }.within(state, &begin)?;
     let mut rows = Vec::new();
     while !window.is_empty() {
@@ -68,7 +69,7 @@ fn recovery_audit(state: &Memory, args: &mut ArgumentConsumer<'_>) -> Outcome {
         for request in
             page.iter().filter_map(AuditedRequest::in_record).filter(|request| request.matches(&filter))
         {
-            rows.push(request.row(lookup::key(state, request.key_id)?.map(|key| key.kind)));
+            rows.push(request.row(keys::key(state, request.key_id)?.map(|key| key.kind)));
         }
     }
     text(ReportKind::RecoveryAudit, &rows)

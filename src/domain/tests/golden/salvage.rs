@@ -5,8 +5,10 @@ use strongroom_values::ids::{KeyId, LogPosition};
 use strongroom_values::key_state::KeyState;
 
 use super::{Outcome, at, escrow, id, identity, optional, refused};
-use crate::command::{Action, Escrow, SalvageOutcome, SalvagedKey};
+use crate::dispatch::Action;
+use crate::escrow::Escrow;
 use crate::keys::{KeyHistory, KeyRecord};
+use crate::salvage::keys::{SalvageOutcome, SalvagedKey};
 
 pub(super) fn salvage(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
     let Action::Escrow(Escrow {

@@ -1,9 +1,10 @@
 //! Ways in which release 0.4.0 gave a key to the wrong person, or in which ties alone would. Each test also shows how the rightful
 //! user gets their key.
 
-use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::command::{Action, Reply, Reveal};
+use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::approval::DecideApproval;
 use strongroom_values::ids::Role;
 
 use crate::cluster::*;

@@ -1,10 +1,10 @@
 //! A short test for each clause of the rule that `cases` does not show.
 
-use strongroom_domain::access::credentials::source::Credential;
-use strongroom_domain::access::records::assignments::EndCause;
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::command::{Action, Escrow};
+use strongroom_domain::callers::reason::{EndCause, Reason};
+use strongroom_domain::callers::source::Credential;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::escrow::Escrow;
 use strongroom_domain::testing::identity;
 use strongroom_values::ids::{DeviceId, Role};
 use strongroom_values::secrets::SecretKind;

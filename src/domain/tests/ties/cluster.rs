@@ -3,29 +3,34 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_domain::access::changes::{AccessAction, MachineChange};
-use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope, is_enrolled};
-use strongroom_domain::access::credentials::source::{Credential, Source};
-use strongroom_domain::access::disclosure::tallies::RevealTally;
-use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge, reason_for};
-use strongroom_domain::access::names::sealed_for;
-use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::access::ties::account::Account;
-use strongroom_domain::apply::{missing, salvaged};
+use strongroom_domain::access::commands::MachineChange;
+use strongroom_domain::backups::commands::BackupAction;
+use strongroom_domain::backups::{BackupPoint, RestoreCluster};
+use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::callers::source::{Credential, Source};
 use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::cluster::backup::{BackupPoint, RestoreCluster};
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::command::{
-    Action, BackupAction, Command, ConfirmKey, Contact, Escrow, ImportedKey, Reply, SetPolicy, UploadOutcome,
-};
-use strongroom_domain::compliance::agent::AgentReport;
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::machines::reported::{MachineReport, Merged};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::compliance::upload::{Contact, UploadOutcome};
+use strongroom_domain::computers::devices::enrolled::{EnrolmentScope, is_enrolled};
+use strongroom_domain::computers::names::sealed_for;
+use strongroom_domain::computers::reported::agent::AgentReport;
+use strongroom_domain::computers::reported::{MachineReport, Merged};
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::dispatch::{AccessAction, Action, Command, Reply};
+use strongroom_domain::enrolment::EnrolmentAction;
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::filing::rotation::ConfirmKey;
+use strongroom_domain::imports::key_rows::ImportedKey;
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::people::accounts::{AccountStatus, ImportedAccount};
+use strongroom_domain::policy::commands::SetPolicy;
+use strongroom_domain::reveals::decide::{Disclosure, RevealGrounds, RevealRequest, judge, reason_for};
+use strongroom_domain::reveals::tallies::RevealTally;
+use strongroom_domain::salvage::keys::{missing, salvaged};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, ChangeReader};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{TestReplica, escrow, identity, node};
+use strongroom_domain::ties::account::Account;
+use strongroom_domain::{computers, policy};
 use strongroom_values::certificates::ComputerCertificate;
 use strongroom_values::deposit::RowNotes;
 use strongroom_values::ids::{
@@ -261,7 +266,7 @@ impl Cluster {
         (report.agent, report.users) =
             ("strongroom 0.4.0".to_owned(), user.map(Person::names).unwrap_or_default());
         let digest = report.digest();
-        if lookup::is_last_report(&self.replica.state, &machine, &digest).unwrap()
+        if computers::is_last_report(&self.replica.state, &machine, &digest).unwrap()
             && let Reply::ComplianceNoted(outcomes) =
                 self.send(&pc.caller(), Action::NoteContact(vec![Contact { machine, at, digest }]))
             && !matches!(outcomes[..], [] | [UploadOutcome::Taken { merged: Merged::Changed, .. }])
@@ -392,7 +397,7 @@ impl Cluster {
     }
 
     pub fn set_policy(&mut self, policy: &str) {
-        let replaces = lookup::policy_version(&self.replica.state).unwrap();
+        let replaces = policy::policy_version(&self.replica.state).unwrap();
         self.order(Action::SetPolicy(SetPolicy { policy: policy.to_owned(), replaces }));
     }
 }
@@ -451,7 +456,7 @@ impl Cluster {
 /// Answers.
 impl Cluster {
     pub fn key(&self, number: u128) -> Option<KeyRecord> {
-        lookup::key(&self.replica.state, key_id(number)).unwrap()
+        keys::key(&self.replica.state, key_id(number)).unwrap()
     }
 
     /// Whether self-service shows `key` to the person with the name of `user`, without an approval.
@@ -474,7 +479,7 @@ impl Cluster {
     pub fn is_granted(&self, by: &Identity, user: Option<&UserName>, key: u128) -> bool {
         let (state, none) = (&self.replica.state, RevealTally::none(None));
         let grounds = RevealGrounds {
-            policy: &lookup::policy(state).unwrap(),
+            policy: &policy::policy(state).unwrap(),
             members: Default::default(),
             person: none.clone(),
             cluster: none,
@@ -502,7 +507,7 @@ impl Cluster {
             Vec::from_iter(people.iter().map(|user| (*user, Account::named(state, &user.name()).unwrap())));
         let recipients = |number: u128| {
             let key = self.key(number)?;
-            let read = || lookup::access(state, &key.machine).unwrap();
+            let read = || computers::access(state, &key.machine).unwrap();
             let access = computers.entry(key.machine.clone()).or_insert_with(read).as_ref()?;
             let tied = accounts.iter().filter(|(user, account)| {
                 access.reason(state, account, &key, self.now).unwrap().gives_key()

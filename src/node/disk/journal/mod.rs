@@ -33,9 +33,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit::journal::degraded::{ASKS_MAX, PendingEntries};
-use strongroom_domain::audit::journal::many::JOURNALLED_MAX;
-use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
+use strongroom_domain::reveals::journal::degraded::{ASKS_MAX, PendingEntries};
+use strongroom_domain::reveals::journal::many::JOURNALLED_MAX;
+use strongroom_domain::reveals::journal::{JournalEntry, JournalEvent};
+use strongroom_store::files::{create_dir, read_if_present, remove_durably, write_durably};
+use strongroom_store::reserve::Spares;
+use strongroom_store::{StoreError, format};
 use strongroom_trail::ChainHead;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::{JournalPlace, NodeId, Timestamp};
@@ -43,9 +46,6 @@ use strongroom_values::mutation::Mutation;
 use uuid::Uuid;
 
 use self::peers::PeerEntries;
-use strongroom_store::files::{create_dir, read_if_present, remove_durably, write_durably};
-use strongroom_store::reserve::Spares;
-use strongroom_store::{StoreError, format};
 
 /// Most entries of this node that wait for the audit trail.
 pub const OWN_ENTRIES_MAX: usize = 4_096;

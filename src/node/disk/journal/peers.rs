@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit::journal::JournalEntry;
+use strongroom_domain::reveals::journal::JournalEntry;
+use strongroom_store::format;
 use strongroom_values::ids::NodeId;
 
 use super::{FILE_MAX_BYTES, JOURNALLED_MAX, JournalError, MANY_MAX_BYTES, TOLD_ENTRIES_MAX};
-use strongroom_store::format;
 
 /// The file of other nodes' entries. `tellers` has the sender of each entry.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 use std::fs;
 
 use proptest::prelude::*;
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::audit::journal::{DegradedAsk, DegradedReveal, Knowledge};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::reveals::journal::{DegradedAsk, DegradedReveal, Knowledge};
 use strongroom_values::ids::{KeyId, LogPosition, RequestId};
 use strongroom_values::refusal::Refusal;
 use tempfile::TempDir;

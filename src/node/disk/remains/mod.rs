@@ -18,11 +18,11 @@ mod restore;
 
 use std::path::Path;
 
-use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::reveals::journal;
 use strongroom_domain::salvage::LostChange;
+use strongroom_domain::salvage::unapplied::Unapplied;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, Table};
 use strongroom_rows::Tables as _;
@@ -269,7 +269,7 @@ impl Remains {
         for (key, value) in beyond.written() {
             // New keys are among the unapplied ones.
             let is_new_key = decoded::<KeyRecord>(key, value)
-                .is_some_and(|key| !matches!(lookup::key(&self.state, key.id), Ok(Some(_))));
+                .is_some_and(|key| !matches!(keys::key(&self.state, key.id), Ok(Some(_))));
             if !is_new_key {
                 self.fragments.add(key, value);
             }
@@ -281,7 +281,7 @@ impl Remains {
     fn read_journal(&mut self, directory: &DataDir) {
         let (mut entries, faults) =
             Journal::read(&directory.journal()).unwrap_or_else(|error| (Vec::new(), vec![error.to_string()]));
-        entries.retain(|entry| !matches!(lookup::reconciled(&self.state, entry), Ok(Some(_))));
+        entries.retain(|entry| !matches!(journal::reconciled(&self.state, entry), Ok(Some(_))));
         self.changes.extend(entries.into_iter().map(LostChange::of_journal));
         self.unread.extend(faults);
     }

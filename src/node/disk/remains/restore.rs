@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
 use strongroom_store::StoreError;
 use strongroom_store::remains::Repair;
 use strongroom_store::snapshot::SnapshotFile;
@@ -26,7 +26,7 @@ impl Remains {
         if log.is_damaged() && lacks_entries {
             // Each file of cut-off keys gets all keyrings, so none should be there twice.
             let keyrings = &mut unapplied.keyrings;
-            keyrings.extend(lookup::keyring(&state)?);
+            keyrings.extend(cluster::keyring(&state)?);
             keyrings.sort_by(|one, other| {
                 (one.generation, &one.age_file).cmp(&(other.generation, &other.age_file))
             });

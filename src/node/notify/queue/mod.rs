@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
-use strongroom_domain::audit::notify::GivenUp;
+use strongroom_domain::notify::GivenUp;
 use strongroom_values::ids::RequestId;
 use tokio::time::Instant;
 

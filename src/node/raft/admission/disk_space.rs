@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use strongroom_domain::command::Action;
+use strongroom_domain::dispatch::Action;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::NodeId;
 

@@ -14,11 +14,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::Instant as _;
-use strongroom_domain::apply::NODE_ADDRESS_MAX_BYTES;
 use strongroom_domain::cluster::lineage::{Lineage, may_represent_related_cluster};
+use strongroom_domain::cluster::members::NODE_ADDRESS_MAX_BYTES;
+use strongroom_duties::Schedule;
 use strongroom_protocol::proto::peer::{DescribeResponse, Introduction};
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_protocol::tls::PeerCertificate;
+use strongroom_replication::network::peers::{PeerClient, describe};
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::{ClusterId, Invalid, NodeId};
 use strongroom_values::lineage::{Origin, Standing};
@@ -30,8 +32,6 @@ use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::now;
 use crate::seal::is_recipient;
-use strongroom_duties::Schedule;
-use strongroom_replication::network::peers::{PeerClient, describe};
 
 /// Longest that one call takes: with its handshake, three round trips between distant sites. Four of them may delay the start of a node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);

@@ -15,8 +15,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
+use strongroom_duties::{Next, Schedule};
 use strongroom_protocol::metadata::REMOVED_KEY;
+use strongroom_replication::network::peers::describe;
 use strongroom_store::directory::{DataDir, RemovalMark};
 use strongroom_values::ids::NodeId;
 use tokio::sync::watch;
@@ -24,8 +26,6 @@ use tonic::Status;
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
-use strongroom_duties::{Next, Schedule};
-use strongroom_replication::network::peers::describe;
 
 /// Longest that one round of questions takes. It delays the start of a node whose peers do not answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -149,6 +149,6 @@ async fn check(consensus: &Consensus) -> Result<Next, NodeError> {
 /// Whether this node's own replica says that it was removed. A provisional state may say so of a removal that never took
 /// place.
 fn has_departed(consensus: &Consensus) -> bool {
-    let departed = consensus.view().map(|view| lookup::has_departed(&view, consensus.options().id));
+    let departed = consensus.view().map(|view| cluster::has_departed(&view, consensus.options().id));
     matches!(departed, Ok(Ok(true))) && !consensus.waiting().holds()
 }

@@ -16,8 +16,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use strongroom_domain::audit::Heads;
+use strongroom_domain::cluster;
 use strongroom_domain::cluster::lineage::Lineage;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_store::directory::DataDir;
@@ -179,7 +179,7 @@ impl Consensus {
             self.voters().len() > 1 || (self.voters().is_empty() && !self.registered_others()?.is_empty());
         let view = self.view()?;
         let forks = Lineage::read(&view)?.forks();
-        let admissions = lookup::nodes(&view)?.into_iter().map(|node| node.admitted_at);
+        let admissions = cluster::nodes(&view)?.into_iter().map(|node| node.admitted_at);
         let changed_at = admissions.chain(forks.last().map(|fork| fork.at)).max().unwrap_or_default();
 
         let age_ms = self.quorum_age().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));

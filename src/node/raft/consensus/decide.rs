@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use strongroom_domain::command::{Answer, Command, Reply};
+use strongroom_domain::dispatch::{Answer, Command, Reply};
 use strongroom_domain::keys::sealer::{NoSealer, Sealer};
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::{State, StateError};

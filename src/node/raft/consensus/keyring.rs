@@ -3,8 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
-use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster::{self, KeyringRecord, NodeRecord};
 use strongroom_store::view::View;
 use strongroom_values::ids::{ClusterName, NodeId};
 
@@ -63,7 +62,7 @@ impl Consensus {
     /// # Errors
     /// As [`Consensus::keyring`].
     pub fn keyring_in(&self, view: &View) -> Result<Arc<Keyring>, NodeError> {
-        let record = lookup::keyring(view)?.ok_or(NodeError::NoCluster)?;
+        let record = cluster::keyring(view)?.ok_or(NodeError::NoCluster)?;
         self.core.keyring.open(&record).map_err(|error| match error {
             SealError::NotARecipient => NodeError::Excluded(
                 "its private key cannot decrypt the cluster's encryption keys, because the node was \
@@ -87,7 +86,7 @@ impl Consensus {
     /// Whether the replica already has a keyring of this generation or a later
     /// one: another command was faster.
     pub(in crate::raft) fn keyring_has_moved(&self, generation: u64) -> Result<bool, NodeError> {
-        Ok(lookup::keyring(&self.view()?)?.is_some_and(|stored| stored.generation >= generation))
+        Ok(cluster::keyring(&self.view()?)?.is_some_and(|stored| stored.generation >= generation))
     }
 
     /// Seals the next generation of the keyring to the members and the offline recipients, as they will be after
@@ -102,8 +101,8 @@ impl Consensus {
         // view holds back the store.
         let (current, mut nodes, departed, mut offline) = {
             let view = self.view()?;
-            let keyring = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
-            (keyring, lookup::nodes(&view)?, lookup::departed(&view)?, OfflineRecipients::in_use(&view)?)
+            let keyring = cluster::keyring(&view)?.ok_or(NodeError::NoCluster)?;
+            (keyring, cluster::nodes(&view)?, cluster::departed(&view)?, OfflineRecipients::in_use(&view)?)
         };
         let opened = self.core.keyring.open(&current)?;
         nodes.retain(|node| departed.iter().all(|departed| departed.id != node.id));

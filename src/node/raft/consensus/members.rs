@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::cluster::NodeRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster::{self, NodeRecord};
 use strongroom_replication::network::peers::PeerClient;
 use strongroom_replication::types::Member;
 use strongroom_values::ids::NodeId;
@@ -42,14 +41,14 @@ impl Consensus {
     /// The registered nodes that were not removed. Their addresses are those of the configuration, if it has them.
     pub(in crate::raft) fn registered_members(&self) -> Result<Vec<(NodeId, Member)>, NodeError> {
         let view = self.view()?;
-        let departed: BTreeSet<NodeId> = lookup::departed(&view)?.iter().map(|node| node.id).collect();
+        let departed: BTreeSet<NodeId> = cluster::departed(&view)?.iter().map(|node| node.id).collect();
         let mut configured = self.members();
         let member = |NodeRecord { id, peer_address, api_address, zone, storage, .. }| {
             let current =
                 configured.remove(&id).map(|(member, _)| member).filter(|member| member.storage == storage);
             (id, current.unwrap_or(Member { peer_address, api_address, zone, storage }))
         };
-        Ok(lookup::nodes(&view)?
+        Ok(cluster::nodes(&view)?
             .into_iter()
             .filter(|node| !departed.contains(&node.id))
             .map(member)

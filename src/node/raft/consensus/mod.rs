@@ -29,13 +29,14 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use openraft::async_runtime::WatchReceiver;
-use strongroom_domain::access::credentials::revocation::{ListPart, ListRecord};
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::command::{Action, Command};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::source::Source;
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::revocation::{ListPart, ListRecord};
+use strongroom_domain::state::features;
 use strongroom_protocol::tls::{RevocationList, Tls};
 use strongroom_replication::Replica;
 use strongroom_replication::replica::Participation;
+use strongroom_replication::storage::{HeldLog, Storage};
 use strongroom_store::directory::DataDir;
 use strongroom_util::opaque::{OpaqueArc, OpaqueWeak};
 use strongroom_values::certificates::ListHeading;
@@ -68,7 +69,6 @@ use super::now;
 use super::salvage::as_node::ListParts;
 use super::stop_reason::StopReason;
 use crate::seal::NodeKey;
-use strongroom_replication::storage::{HeldLog, Storage};
 
 /// The consensus core of this node. Clones share it.
 #[derive(Clone)]
@@ -353,7 +353,7 @@ pub(super) fn check_start(storage: &Storage, options: &NodeOptions) -> Result<()
 
 /// Checks that this node supports the feature level of its replica.
 fn check_feature_level(storage: &Storage, options: &NodeOptions) -> Result<(), NodeError> {
-    feature_level::check(lookup::feature_level(&storage.state_store.view()?)?, options.feature_level)
+    feature_level::check(features::feature_level(&storage.state_store.view()?)?, options.feature_level)
 }
 
 /// The error for a failure of openraft.

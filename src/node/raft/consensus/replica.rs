@@ -3,17 +3,16 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use strongroom_domain::cluster::ClusterRecord;
+use strongroom_domain::cluster::{self, ClusterRecord};
 use strongroom_domain::reports::kept::ChangedRows;
-use strongroom_domain::reports::lookup;
-use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::features::{self, FeatureLevel};
+use strongroom_replication::storage::blocking::run_blocking;
 use strongroom_store::metrics::StateWork;
 use strongroom_store::view::View;
 use strongroom_values::ids::{ClusterId, NodeId};
 
 use super::{Consensus, NodeOptions};
 use crate::raft::error::NodeError;
-use strongroom_replication::storage::blocking::run_blocking;
 
 /// Longest a reader waits for this replica to apply the index it needs.
 pub const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -77,7 +76,7 @@ impl Consensus {
     pub fn cluster(&self) -> Result<Option<ClusterRecord>, NodeError> {
         let view = self.view()?;
         bind(&view, &self.core.options, self.own_cluster())?;
-        Ok(lookup::cluster(&view)?)
+        Ok(cluster::cluster(&view)?)
     }
 
     /// The id of this node's cluster. `None` until [`Consensus::cluster`] has found it.
@@ -90,7 +89,7 @@ impl Consensus {
     /// # Errors
     /// [`NodeError::Store`], [`NodeError::State`] if the replica cannot be read.
     pub fn feature_level(&self) -> Result<FeatureLevel, NodeError> {
-        Ok(lookup::feature_level(&self.view()?)?)
+        Ok(features::feature_level(&self.view()?)?)
     }
 
     /// Whether `id` was removed and is no longer in the configuration. While it still is, its vote may be
@@ -99,7 +98,7 @@ impl Consensus {
     /// # Errors
     /// [`NodeError::State`] if the replica cannot be read.
     pub fn has_left(&self, id: NodeId) -> Result<bool, NodeError> {
-        Ok(!self.is_member(id) && lookup::has_departed(&self.view()?, id)?)
+        Ok(!self.is_member(id) && cluster::has_departed(&self.view()?, id)?)
     }
 
     /// Checks that this node was not removed, according to its own replica.
@@ -108,7 +107,7 @@ impl Consensus {
     /// [`NodeError::Excluded`] if it was; [`NodeError::State`] if the replica cannot be read.
     pub fn check_stays(&self) -> Result<(), NodeError> {
         let id = self.options().id;
-        if lookup::has_departed(&self.view()?, id)? {
+        if cluster::has_departed(&self.view()?, id)? {
             return Err(NodeError::Excluded(format!(
                 "node {id} was removed from the cluster. Use another node"
             )));
@@ -128,8 +127,8 @@ pub(super) fn bind(
     cluster: &OnceLock<ClusterId>,
 ) -> Result<(), NodeError> {
     if cluster.get().is_none()
-        && let Some(record) = lookup::cluster(view)?
-        && lookup::node(view, options.id)?.is_some_and(|node| node.storage == options.member.storage)
+        && let Some(record) = cluster::cluster(view)?
+        && cluster::node(view, options.id)?.is_some_and(|node| node.storage == options.member.storage)
     {
         let _ = cluster.set(record.id);
     }

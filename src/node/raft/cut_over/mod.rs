@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_replication::storage::Storage;
 use strongroom_store::directory::DataDir;
 use strongroom_store::snapshot::SnapshotFile;

@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
-use strongroom_domain::audit::expiry;
-use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::trail::expiry;
+use strongroom_duties::Schedule;
 use tokio::time::{Instant, sleep};
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{now, on_own_thread, unexpected};
-use strongroom_duties::Schedule;
 
 /// Between two checks whether anything is due.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ async fn delete_expired(consensus: &Consensus) -> Result<(), NodeError> {
         let (reader, began) = (consensus.clone(), Instant::now());
         let is_due = on_own_thread(move || {
             let view = reader.view()?;
-            Ok(lookup::audit_expiry(&view)?.has_rows_left() || expiry::last_due(&view, now())?.is_some())
+            Ok(audit::audit_expiry(&view)?.has_rows_left() || expiry::last_due(&view, now())?.is_some())
         });
         if !is_due.await? {
             break;

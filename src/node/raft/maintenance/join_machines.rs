@@ -2,20 +2,19 @@
 //! names.
 //!
 //! The leader does this whenever the [`ReviewRecord`] is missing, as after the policy has declared two domains to be one.
-//! [`apply::due`] tells what to
+//! [`strongroom_domain::naming::review::due`] tells what to
 //! do with each machine. No progress is stored: a new leader starts from the first machine, and finds nothing
 //! to do for those that are done. Reading a million machines takes some seconds, with pauses in between.
 
 use std::time::Duration;
 
-use strongroom_domain::apply;
-use strongroom_domain::apply::{
-    MachineMigration, REVIEWED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_digest,
-};
-use strongroom_domain::command::{Action, Reply, ResealedKey, ReviewedMachine};
+use strongroom_domain::cluster::reseal::{ResealedKey, sealed_digest};
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
 use strongroom_domain::keys::sealer::Resealed;
-use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::naming::review::{self, MachineMigration, REVIEWED_PER_ENTRY_MAX, ReviewedMachine};
+use strongroom_domain::salvage::keys::SALVAGED_PER_ENTRY_MAX_BYTES;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::ReviewRecord;
 use strongroom_domain::state::rows::ONLY_ROW;
@@ -115,7 +114,7 @@ fn next_migration(consensus: &Consensus, after: Option<MachineId>) -> Result<Mig
     let mut step = MigrationStep { due: Vec::new(), last: after };
     for machine in machines {
         let id = machine.id.clone();
-        match apply::due(&view, &id)? {
+        match review::due(&view, &id)? {
             MachineMigration::Nothing => {}
             MachineMigration::Names => {
                 step.due.push(ReviewedMachine { machine: id.clone(), into: None, keys: Vec::new() });

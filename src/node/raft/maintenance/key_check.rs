@@ -14,14 +14,14 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use strongroom_domain::reports::lookup;
+use strongroom_domain::{cluster, keys};
+use strongroom_duties::{Failure, Next};
 use strongroom_values::ids::{KeyId, Timestamp};
 use tokio::time::Instant;
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{now, on_own_thread};
-use strongroom_duties::{Failure, Next};
 
 /// Keys opened in one step.
 const STEP_KEYS: usize = 64;
@@ -172,14 +172,14 @@ impl KeyCheck {
     fn is_admitted(&self) -> bool {
         let id = self.consensus.options().id;
         matches!(self.consensus.cluster(), Ok(Some(_)))
-            && self.consensus.view().is_ok_and(|view| matches!(lookup::node(&view, id), Ok(Some(_))))
+            && self.consensus.view().is_ok_and(|view| matches!(cluster::node(&view, id), Ok(Some(_))))
     }
 
     /// Opens the next keys after `after`.
     fn open_after(&self, after: Option<KeyId>) -> Result<KeyCheckStep, NodeError> {
         let view = self.consensus.view()?;
         let keyring = self.consensus.keyring_in(&view)?;
-        let keys = lookup::keys_after(&view, after, STEP_KEYS)?;
+        let keys = keys::keys_after(&view, after, STEP_KEYS)?;
         // While a view exists, new rows cannot be merged into the database, and opening keys takes
         // longer than reading them.
         drop(view);

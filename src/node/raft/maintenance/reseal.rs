@@ -24,15 +24,15 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::credentials::invitations::InvitationAction;
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::apply::{RESEAL_ROWS_MAX, sealed_digest};
+use strongroom_domain::callers::source::Source;
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
-use strongroom_domain::cluster::{KeyringRecord, ResealRecord};
-use strongroom_domain::command::{Action, Command, Reply, Reseal, ResealedKey};
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::cluster::reseal::{RESEAL_ROWS_MAX, Reseal, ResealedKey, sealed_digest};
+use strongroom_domain::cluster::{self, KeyringRecord, ResealRecord};
+use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::keys::sealer::Resealed;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::people::invitations::InvitationAction;
+use strongroom_duties::Next;
 use strongroom_values::ids::{Identity, KeyId, RequestId};
 use strongroom_values::refusal::Refusal;
 use tokio::time::{Instant, sleep};
@@ -41,7 +41,6 @@ use crate::raft::consensus::{AuthorityChange, Consensus, KeyringChange};
 use crate::raft::error::NodeError;
 use crate::raft::{now, on_own_thread, unexpected};
 use crate::seal::{Keyring, SealError};
-use strongroom_duties::Next;
 
 /// Shortest pause between two checks whether there is anything to seal again.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
@@ -224,12 +223,12 @@ impl Resealing {
     /// that left keys behind.
     fn next_action(&self, may_retry: bool) -> Result<ResealAction, NodeError> {
         let view = self.consensus.view()?;
-        let Some(stored) = lookup::keyring(&view)? else { return Ok(ResealAction::Nothing) };
+        let Some(stored) = cluster::keyring(&view)? else { return Ok(ResealAction::Nothing) };
         let offline = OfflineRecipients::in_use(&view)?;
         let lacks_root = !self.consensus.keyring_in(&view)?.lacking_roots(&offline).is_empty();
         // Last, because a broken plugin makes it fail again and again.
         let otherwise = if lacks_root { ResealAction::AddRoots } else { ResealAction::Nothing };
-        let pass = lookup::resealing(&view)?.filter(|pass| pass.key_version == stored.current_key_version);
+        let pass = cluster::resealing(&view)?.filter(|pass| pass.key_version == stored.current_key_version);
         if pass.as_ref().is_some_and(|pass| pass.dropped)
             || !self.consensus.keyring_in(&view)?.has_old_data_keys()
         {
@@ -251,8 +250,8 @@ impl Resealing {
             let consensus = self.consensus.clone();
             let page = move || {
                 let view = consensus.view()?;
-                let current = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?.current_key_version;
-                let keys = lookup::keys_after(&view, after, COUNT_ROWS)?;
+                let current = cluster::keyring(&view)?.ok_or(NodeError::NoCluster)?.current_key_version;
+                let keys = keys::keys_after(&view, after, COUNT_ROWS)?;
                 let old = keys.iter().filter(|key| !key.is_sealed_under(current)).count() as u64;
                 Ok((keys.last().filter(|_| keys.len() == COUNT_ROWS).map(|key| key.id), old))
             };
@@ -273,7 +272,7 @@ impl Resealing {
         let step = on_own_thread(move || {
             let view = consensus.view()?;
             let keyring = consensus.keyring_in(&view)?;
-            let keys = lookup::keys_after(&view, after, STEP_ROWS as usize)?;
+            let keys = keys::keys_after(&view, after, STEP_ROWS as usize)?;
             drop(view);
             Ok(seal_step(&keyring, &keys, after, to_do))
         });

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
+use strongroom_domain::state::features;
+use strongroom_replication::network::peers::describe;
 use strongroom_values::ids::NodeId;
 
 use super::super::error::NodeError;
 use super::Membership;
 use super::candidate::NodeRegister;
 use super::plan::{ClusterState, MemberHealth, MemberIds};
-use strongroom_replication::network::peers::describe;
 
 /// Longest a member may take to answer.
 const REACH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -72,10 +73,10 @@ impl Membership {
     pub(super) fn register(&self) -> Result<NodeRegister, NodeError> {
         let view = self.consensus.view()?;
         Ok(NodeRegister {
-            cluster: lookup::cluster(&view)?.ok_or(NodeError::NoCluster)?.id,
-            level: lookup::feature_level(&view)?,
-            nodes: lookup::nodes(&view)?,
-            departed: lookup::departed(&view)?,
+            cluster: cluster::cluster(&view)?.ok_or(NodeError::NoCluster)?.id,
+            level: features::feature_level(&view)?,
+            nodes: cluster::nodes(&view)?,
+            departed: cluster::departed(&view)?,
         })
     }
 

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::cluster::NodeRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster::{self, NodeRecord};
 use strongroom_protocol::proto::peer::DescribeRequest;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::{NodeId, Timestamp};
@@ -32,7 +31,7 @@ impl Membership {
 
     /// Since when `node` may have revealed keys that are not in the audit trail. `None` if it confirms that there are none.
     pub(super) async fn journal_missing_since(&self, node: NodeId) -> Result<Option<Timestamp>, NodeError> {
-        let Some(record) = lookup::node(&self.consensus.view()?, node)? else { return Ok(None) };
+        let Some(record) = cluster::node(&self.consensus.view()?, node)? else { return Ok(None) };
         let deadline = Instant::now() + HANDOVER_TIMEOUT;
         // A node that was registered but never added has had no keys to reveal.
         if !self.consensus.members().contains_key(&node) {

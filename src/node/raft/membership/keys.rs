@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use strongroom_domain::cluster::NodeRecord;
-use strongroom_domain::command::{Action, AdmitNode, Command, RemoveNode, Reply};
+use strongroom_domain::cluster::members::{AdmitNode, RemoveNode};
+use strongroom_domain::cluster::{self, NodeRecord};
+use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::keys::sealer::NoSealer;
-use strongroom_domain::reports::lookup;
 use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{LogPosition, NodeId, RequestId};
 use uuid::Uuid;
@@ -42,7 +42,7 @@ impl Membership {
             recipient: recipient.clone(),
             admitted_at: context.at,
         };
-        let registered = lookup::node(&self.consensus.view()?, *id)?;
+        let registered = cluster::node(&self.consensus.view()?, *id)?;
         // A node that is only registered may lack the keyring: its admission may have been granted with the stand-in below.
         if self.consensus.members().contains_key(id)
             && registered.is_some_and(|record| {
@@ -101,7 +101,7 @@ impl Membership {
         term: u64,
         context: &ChangeContext,
     ) -> Result<(), NodeError> {
-        if lookup::departed(&self.consensus.view()?)?.iter().any(|departed| departed.id == node) {
+        if cluster::departed(&self.consensus.view()?)?.iter().any(|departed| departed.id == node) {
             return Ok(());
         }
         let journal_missing_since = self.journal_missing_since(node).await?;

@@ -40,7 +40,7 @@ mod steps;
 use std::fmt;
 use std::time::Duration;
 
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::callers::source::Source;
 use strongroom_protocol::proto::{self, MemberProgress};
 use strongroom_values::ids::{Identity, NodeId, Timestamp};
 use tokio::sync::mpsc;

@@ -8,11 +8,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::apply::{NODE_ADDRESS_MAX_BYTES, ZONE_MAX_BYTES};
-use strongroom_domain::command::{Action, NodePlace, Reply};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
+use strongroom_domain::cluster::members::{NODE_ADDRESS_MAX_BYTES, NodePlace, ZONE_MAX_BYTES};
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_duties::Failure;
 use strongroom_protocol::proto::peer::{AnnounceResponse, Announcement};
 use strongroom_protocol::proto::status_text;
+use strongroom_replication::disk_loss::member_list::listed_members;
+use strongroom_replication::network::peers::describe;
+use strongroom_replication::types::Member;
 use strongroom_util::mutex::lock;
 use strongroom_util::shell;
 use strongroom_values::ids::{Invalid, NodeId};
@@ -24,10 +28,6 @@ use super::refused::Refused;
 use crate::raft::admission::call_back::MemberCall;
 use crate::raft::error::NodeError;
 use crate::raft::unexpected;
-use strongroom_duties::Failure;
-use strongroom_replication::disk_loss::member_list::listed_members;
-use strongroom_replication::network::peers::describe;
-use strongroom_replication::types::Member;
 
 /// Longest wait for an answer at one address. It is generous, because a busy original must not be taken for a dead one.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -274,7 +274,7 @@ impl Membership {
 
     /// Whether the register has other addresses for node `id`.
     fn is_register_due(&self, id: NodeId, member: &Member) -> Result<bool, NodeError> {
-        Ok(lookup::node(&self.consensus.view()?, id)?.is_some_and(|known| {
+        Ok(cluster::node(&self.consensus.view()?, id)?.is_some_and(|known| {
             (&known.peer_address, &known.api_address, &known.zone)
                 != (&member.peer_address, &member.api_address, &member.zone)
         }))

@@ -4,9 +4,9 @@
 //! such member, it announces the identity, and a member that opens the keyring does it.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use strongroom_domain::cluster::NodeRecord;
-use strongroom_domain::command::{Action, AdmitNode, Reply};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster::members::AdmitNode;
+use strongroom_domain::cluster::{self, NodeRecord};
+use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_protocol::proto::peer::NewIdentity;
 use strongroom_values::ids::{Invalid, NodeId};
 
@@ -25,7 +25,7 @@ impl Membership {
         }
         let recipient = key.recipient();
         let is_other = |own: NodeRecord| own.recipient != recipient;
-        if !lookup::node(&self.consensus.view()?, id)?.is_some_and(is_other) {
+        if !cluster::node(&self.consensus.view()?, id)?.is_some_and(is_other) {
             return Ok(None);
         }
         let keyring = self.consensus.keyring().ok().or_else(|| key.stand_in_keyring().map(Into::into));
@@ -36,7 +36,7 @@ impl Membership {
     /// Seals the keyring to the `new` identity of member `id`, if this node can. The member repeats it until one has.
     pub(super) async fn admit_identity(&self, id: NodeId, new: &NewIdentity) -> Result<(), NodeError> {
         let (consensus, NewIdentity { recipient, proof }) = (&self.consensus, new);
-        let known = lookup::node(&consensus.view()?, id)?.filter(|known| known.recipient != *recipient);
+        let known = cluster::node(&consensus.view()?, id)?.filter(|known| known.recipient != *recipient);
         let can_commit = consensus.leader_in_contact().is_some();
         let Some(known) = known.filter(|_| can_commit) else { return Ok(()) };
         self.refuse_in_quarantine()?;
@@ -49,7 +49,7 @@ impl Membership {
             )
             .into());
         }
-        if lookup::nodes(&consensus.view()?)?.iter().any(|other| other.recipient == *recipient) {
+        if cluster::nodes(&consensus.view()?)?.iter().any(|other| other.recipient == *recipient) {
             return Err(Invalid::new(
                 "new_identity",
                 "Another node already uses this private key. Give each node its own key.",

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::ServerState;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
+use strongroom_duties::Next;
 use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, sleep};
 
@@ -16,7 +17,6 @@ use super::plan::{ResolvedChange, plan};
 use super::refused::Refused;
 use super::{Membership, SETTLE_TIMEOUT};
 use crate::raft::error::NodeError;
-use strongroom_duties::Next;
 
 /// Shortest pause between two checks for interrupted changes.
 const CHECK_PAUSE: Duration = Duration::from_millis(500);
@@ -126,7 +126,7 @@ impl Membership {
     }
 
     fn unfinished_change(&self) -> Result<Option<UnfinishedChange>, NodeError> {
-        let departed = lookup::departed(&self.consensus.view()?)?.into_iter().map(|node| node.id).collect();
+        let departed = cluster::departed(&self.consensus.view()?)?.into_iter().map(|node| node.id).collect();
         let (leader, learners) = (self.consensus.options().id, self.member_ids().learners);
         Ok(unfinished_change(leader, &self.consensus.halves(), &learners, &departed))
     }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use strongroom_domain::cluster::NodeRecord;
-use strongroom_domain::command::{Action, AdmitNode, Command, Reply};
+use strongroom_domain::cluster::members::AdmitNode;
+use strongroom_domain::dispatch::{Action, Command, Reply};
 use tokio::sync::mpsc;
 
 use super::*;

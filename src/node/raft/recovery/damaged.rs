@@ -1,14 +1,14 @@
 //! Describes a node whose storage cannot be opened.
 
-use crate::disk::remains::Remains;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::{audit, cluster};
+use strongroom_replication::storage::log_store::decode_membership;
 use strongroom_store::StoreError;
 use strongroom_store::quarantine::QuarantineNote;
 use strongroom_values::ids::NodeId;
 
 use super::{KnownMembership, Survivor, known_membership};
+use crate::disk::remains::Remains;
 use crate::raft::error::NodeError;
-use strongroom_replication::storage::log_store::decode_membership;
 
 impl Survivor {
     /// Describes what is readable of the node `id`. It counts as recovering: it cannot start, so it is part
@@ -25,11 +25,11 @@ impl Survivor {
         let quarantine = QuarantineNote::open(&directory.quarantine())?.current();
         Ok(Self {
             storage: membership.members.get(&id).map(|member| member.storage).unwrap_or_default(),
-            cluster: lookup::cluster(&remains.state)?.map(|cluster| cluster.id),
+            cluster: cluster::cluster(&remains.state)?.map(|cluster| cluster.id),
             last: remains.position.unwrap_or_default(),
             committed: remains.committed(),
             applied: remains.committed(),
-            last_write: lookup::heads(&remains.state).ok().map(|heads| heads.last_stamp),
+            last_write: audit::heads(&remains.state).ok().map(|heads| heads.last_stamp),
             leader: None,
             quorum_age_ms: None,
             unfit: directory.removal_mark().read()?.or(quarantine.map(|why| why.to_string())),

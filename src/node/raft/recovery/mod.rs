@@ -18,13 +18,18 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::Membership;
-use strongroom_domain::cluster::KeyringRecord;
+use strongroom_domain::audit;
+use strongroom_domain::backups::recover::RecoverCluster;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::command::{Action, Command, RecoverCluster, Reply};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster::{self, KeyringRecord};
+use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::state::Rows;
 use strongroom_protocol::proto::peer::{self, DescribeResponse};
 use strongroom_protocol::tls::ExpectedPeer;
+use strongroom_replication::disk_loss::terms::term_of_the_clock;
+use strongroom_replication::network::peers::{Peers, describe_at};
+use strongroom_replication::storage::{Storage, sole_voter};
+use strongroom_replication::types::Member;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::{self, Payload};
@@ -40,10 +45,6 @@ use super::consensus::decide::decide;
 use super::error::NodeError;
 use super::{on_own_thread, unexpected};
 use crate::seal::{Keyring, NodeKey, OfflineIdentity, SealError};
-use strongroom_replication::disk_loss::terms::term_of_the_clock;
-use strongroom_replication::network::peers::{Peers, describe_at};
-use strongroom_replication::storage::{Storage, sole_voter};
-use strongroom_replication::types::Member;
 
 /// Longest a member may take to answer before it counts as lost.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -147,7 +148,7 @@ fn known_membership(membership: &Membership<NodeId, Member>) -> KnownMembership 
 /// [`NodeError::Store`], [`NodeError::State`] if it cannot be read.
 pub async fn survivor(opened: &Storage, directory: &DataDir) -> Result<Survivor, NodeError> {
     let log = opened.log.state().map_err(StoreError::Log)?;
-    let cluster = lookup::cluster(&opened.state_store.view()?)?.map(|cluster| cluster.id);
+    let cluster = cluster::cluster(&opened.state_store.view()?)?.map(|cluster| cluster.id);
     let applied = opened.state_store.applied().position;
     let waiting = CutOver::open(directory, opened)?.map(|cut_over| cut_over.standing());
     let survivor = Survivor {
@@ -156,7 +157,7 @@ pub async fn survivor(opened: &Storage, directory: &DataDir) -> Result<Survivor,
         last: log.last.max(applied).unwrap_or_default(),
         committed: log.committed.max(applied).map_or(0, |position| position.index),
         applied: applied.map_or(0, |position| position.index),
-        last_write: lookup::heads(&opened.state_store.view()?).ok().map(|heads| heads.last_stamp),
+        last_write: audit::heads(&opened.state_store.view()?).ok().map(|heads| heads.last_stamp),
         leader: None,
         quorum_age_ms: None,
         unfit: opened.quarantine.current().map(|why| why.to_string()),
@@ -221,7 +222,7 @@ pub async fn begin_history(
 /// As [`Consensus::recover_cluster`].
 pub fn rotated_keyring(opened: &Storage, key: &NodeKey) -> Result<KeyringRecord, NodeError> {
     let view = opened.state_store.view()?;
-    let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
+    let record = cluster::keyring(&view)?.ok_or(NodeError::NoCluster)?;
     let keyring = Keyring::open(&record.age_file, key)?.rotated()?;
     let recipients = [vec![key.recipient()], OfflineRecipients::in_use(&view)?].concat();
     Ok(next_keyring(&keyring, &record, &recipients)?.0)
@@ -230,7 +231,7 @@ pub fn rotated_keyring(opened: &Storage, key: &NodeKey) -> Result<KeyringRecord,
 /// The keyring of a cluster that begins from the state in `rows`, whose `keyring` is open. If an offline
 /// identity has opened that, clients trust the new cluster whatever has happened to the old one since.
 pub(crate) fn restored_keyring(keyring: &Keyring, rows: &dyn Rows) -> Result<Keyring, NodeError> {
-    let (mut members, departed) = (lookup::nodes(rows)?, lookup::departed(rows)?);
+    let (mut members, departed) = (cluster::nodes(rows)?, cluster::departed(rows)?);
     members.retain(|member| departed.iter().all(|gone| gone.id != member.id));
     Ok(keyring.restored(&Vec::from_iter(members.into_iter().map(|member| member.api_address)))?)
 }
@@ -300,7 +301,7 @@ impl Consensus {
             return Ok(Vec::new());
         }
         let view = self.view()?;
-        let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
+        let record = cluster::keyring(&view)?.ok_or(NodeError::NoCluster)?;
         let opened = match offline {
             Some(identity) => Arc::new(Keyring::open(&record.age_file, identity)?),
             None => self.keyring_in(&view)?,

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use strongroom_domain::access::credentials::invitations::InvitationAction;
-use strongroom_domain::access::credentials::revocation::{LIST_MAX_BYTES, ListPart, ListRecord};
 use strongroom_domain::cluster::recipients::RecipientChange;
-use strongroom_domain::command::{Action, Reply, SalvageOutcome};
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::people::invitations::InvitationAction;
+use strongroom_domain::revocation::{LIST_MAX_BYTES, ListPart, ListRecord};
+use strongroom_domain::salvage::keys::SalvageOutcome;
 use strongroom_domain::salvage::{Change, RETURNED_PART_BYTES};
 use strongroom_util::mutex::lock;
 use strongroom_values::certificates::ListHeading;

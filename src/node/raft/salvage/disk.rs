@@ -1,21 +1,19 @@
 //! The keys and changes in [what is left](crate::disk::remains) of a disk, or in backups. `strongroom salvage` and an old
 //! node that hands over both read through this, so the node leaves nothing behind that the command would find.
 
-use crate::disk::remains::Remains;
-use strongroom_domain::apply::salvaged;
-use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::command::SalvagedKey;
-use strongroom_domain::command::opened::OpenedKey;
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::audit;
+use strongroom_domain::cluster::{self, ClusterRecord};
 use strongroom_domain::keys::sealer::Resealed;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::salvage::keys::{OpenedKey, SalvagedKey, salvaged};
 use strongroom_domain::salvage::{Change, ChangeReader, LostChange, need_of_logged, needs_of};
-use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::tls::fingerprint;
 
 use super::keyrings::{Keyrings, OpenKeyring};
 use super::loose_keys::LooseKeys;
+use crate::disk::remains::Remains;
 use crate::raft::{NodeError, StopReason};
 use crate::seal::{Keyring, Part, SealError, context_of};
 
@@ -33,12 +31,12 @@ pub(crate) struct Disk {
 impl Disk {
     /// Opens the keyrings of `remains`. The inner error is what could not be read, if no keyring is left. Blocks.
     pub fn open(mut remains: Remains, opener: OpenKeyring) -> Result<Result<Self, Vec<String>>, NodeError> {
-        let level = lookup::feature_level(&remains.state)?;
+        let level = features::feature_level(&remains.state)?;
         if level > FeatureLevel::SUPPORTED {
             return Err(StopReason::FeatureLevel { level, supported: FeatureLevel::SUPPORTED }.into());
         }
         let latest = remains.beyond_gaps.as_ref().unwrap_or(&remains.state);
-        let (mut cluster, current) = (lookup::cluster(latest)?, lookup::keyring(latest)?);
+        let (mut cluster, current) = (cluster::cluster(latest)?, cluster::keyring(latest)?);
         if let Some(error) =
             remains.beyond_gaps.iter().flat_map(|rows| ChangeReader::all(rows)).find_map(Result::err)
         {
@@ -48,10 +46,10 @@ impl Disk {
         let mut others =
             [&remains.unapplied.keyrings[..], &remains.damaged.keyrings, &remains.fragments.keyrings]
                 .concat();
-        others.extend(lookup::keyring(&remains.state)?);
+        others.extend(cluster::keyring(&remains.state)?);
         for other in remains.other_states() {
-            cluster = cluster.or(lookup::cluster(other)?);
-            others.extend(lookup::keyring(other)?);
+            cluster = cluster.or(cluster::cluster(other)?);
+            others.extend(cluster::keyring(other)?);
         }
         let cluster = cluster.or_else(|| remains.fragments.cluster.clone());
         // An identity that was taken off the keyring stays out while the keyring in use is readable.
@@ -121,7 +119,7 @@ impl Disk {
 
     fn change_of_authority(&self) -> Result<Vec<LostChange>, NodeError> {
         let Some(authority) = self.keyrings.newest().authority() else { return Ok(Vec::new()) };
-        let at = lookup::heads(&self.remains.state)?.last_stamp;
+        let at = audit::heads(&self.remains.state)?.last_stamp;
         let change = authority.descent().map_err(SealError::from)?.map(|[certificate, descent]| {
             Change::AuthorityChanged { fingerprint: fingerprint(&certificate), descent }
         });
@@ -138,7 +136,7 @@ impl Disk {
 /// The keys of `rows` in the order of ids, page by page. It ends after an error.
 pub(super) fn pages(rows: &dyn Rows) -> impl Iterator<Item = Result<Vec<KeyRecord>, StateError>> {
     let mut next = Some(None);
-    std::iter::from_fn(move || match lookup::keys_after(rows, next.take()?, PAGE) {
+    std::iter::from_fn(move || match keys::keys_after(rows, next.take()?, PAGE) {
         Ok(page) => {
             next = Some(Some(page.last()?.id));
             Some(Ok(page))

@@ -4,8 +4,8 @@ use std::cell::OnceCell;
 use std::cmp::Reverse;
 
 use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::command::opened::OpenedKey;
 use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::salvage::keys::OpenedKey;
 use strongroom_values::order::Order as _;
 
 use super::disk::open_key;

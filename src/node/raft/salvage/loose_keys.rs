@@ -6,14 +6,11 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::disk::remains::Remains;
-use strongroom_domain::access::records::key_past::KeyPast;
-use strongroom_domain::apply::unapplied::disputed;
-use strongroom_domain::apply::{missing, salvaged};
-use strongroom_domain::command::SalvagedKey;
+use strongroom_domain::keys::past::KeyPast;
 use strongroom_domain::keys::sources::KeySources;
-use strongroom_domain::keys::{KeyRecord, MachineKey};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord, MachineKey};
+use strongroom_domain::salvage::keys::{SalvagedKey, missing, salvaged};
+use strongroom_domain::salvage::unapplied::disputed;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::{State, StateError, StateExt as _};
 use strongroom_values::ids::KeyId;
@@ -21,6 +18,7 @@ use strongroom_values::sealed::{Fingerprint, package_bytes};
 
 use super::disk::pages;
 use super::keyrings::Keyrings;
+use crate::disk::remains::Remains;
 
 /// Where a key was found. A later source knows more than an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +43,7 @@ impl LooseKeys {
         for (found_in, key) in doubtful(remains)? {
             take_out(&mut remains.state, &key)?;
             // The entries behind a gap have the correction itself, unless its data key is lost.
-            let later = remains.beyond_gaps.as_ref().and_then(|rows| lookup::key(rows, key.id).ok()?);
+            let later = remains.beyond_gaps.as_ref().and_then(|rows| keys::key(rows, key.id).ok()?);
             let is_correction =
                 |later: &KeyRecord| later.fingerprint == key.fingerprint && later.machine != key.machine;
             match later.filter(|later| is_correction(later) && keyrings.open_key(later).is_ok()) {
@@ -202,7 +200,7 @@ fn alone(key: KeyRecord) -> SalvagedKey {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::command::Action;
+    use strongroom_domain::dispatch::Action;
     use strongroom_domain::salvage::{Change, needs_of};
     use strongroom_domain::testing::{TestReplica, escrow};
     use strongroom_values::ids::Role;

@@ -4,12 +4,12 @@
 use std::ops::AddAssign;
 use std::sync::Arc;
 
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::access::names::sealed_for;
-use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX_BYTES, missing};
+use strongroom_domain::callers::source::Source;
 use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::command::{Action, Command, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::computers::names::sealed_for;
+use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::keys::sealer::{KeyPlace, NoSealer};
+use strongroom_domain::salvage::keys::{SALVAGED_PER_ENTRY_MAX_BYTES, SalvageOutcome, SalvagedKey, missing};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::wording;
 use strongroom_store::transaction::Transaction;
@@ -292,10 +292,9 @@ pub(in crate::raft) fn in_entries(keys: Vec<SalvagedKey>) -> Vec<Vec<SalvagedKey
 #[cfg(test)]
 mod tests {
     use strongroom_client::Deposit;
-    use strongroom_domain::access::records::key_past::KeyPast;
-    use strongroom_domain::apply::salvaged;
-    use strongroom_domain::keys::KeyRecord;
-    use strongroom_domain::reports::lookup;
+    use strongroom_domain::keys::past::KeyPast;
+    use strongroom_domain::keys::{self, KeyRecord};
+    use strongroom_domain::salvage::keys::salvaged;
     use strongroom_domain::salvage::{CHANGE_MAX_BYTES, Change};
     use strongroom_values::secrets::SecretKind;
 
@@ -321,7 +320,7 @@ mod tests {
         };
         let stored = fixture.client("importer", &[1]).escrow(&deposit).await.unwrap().key_id;
         let (view, key_id) = (node.view().unwrap(), KeyId(uuid::Uuid::max()));
-        let (keyring, key) = (node.keyring_in(&view).unwrap(), lookup::key(&view, stored).unwrap().unwrap());
+        let (keyring, key) = (node.keyring_in(&view).unwrap(), keys::key(&view, stored).unwrap().unwrap());
         let sealed = keyring.seal_for(&keyring, &key, &KeyPlace { key_id, ..key.place() }).unwrap().sealed;
         let fingerprint = key.fingerprint;
         let lost = salvaged(&view, KeyRecord { id: key_id, sealed, ..key }).unwrap();
@@ -333,7 +332,7 @@ mod tests {
             let needs =
                 [LostChange { origin: None, at: lost.key.escrowed_at, by: None, change, first_seen: None }];
             let tally = node.merge_keys((vec![lost.clone()], &needs), &[], &Bringer::Own).await.unwrap();
-            let has_key = lookup::key(&node.view().unwrap(), key_id).unwrap().is_some();
+            let has_key = keys::key(&node.view().unwrap(), key_id).unwrap().is_some();
             assert_eq!((has_key, tally.left), (is_kept, u64::from(!is_kept)));
         }
         running.stop().await;

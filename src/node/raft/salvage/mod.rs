@@ -23,20 +23,20 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::disk::cut_off::CutOff;
-use strongroom_domain::apply::salvaged;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::salvage::keys::salvaged;
 use strongroom_domain::salvage::{ChangeReader, need_of_logged, needs_of};
+use strongroom_domain::{cluster, keys};
+use strongroom_duties::{Failure, Schedule};
 use strongroom_store::replaced::Replaced;
 use strongroom_upgrade::{loaded_in_part, readable};
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
 use self::merge::{Bringer, Tally};
+use crate::disk::cut_off::CutOff;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
-use strongroom_duties::{Failure, Schedule};
 
 /// Between two looks at the disk.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -182,7 +182,7 @@ impl Salvager {
             let is_partial = damage
                 .inspect(|error| tracing::warn!(%error, "a part of an old database cannot be read"))
                 .is_some();
-            Ok((Arc::new(Mutex::new(rows)), Vec::from_iter(lookup::keyring(&view)?), is_partial))
+            Ok((Arc::new(Mutex::new(rows)), Vec::from_iter(cluster::keyring(&view)?), is_partial))
         })
         .await?;
         let (mut keys, mut changes, mut after) = (Tally::default(), Tally::default(), None);
@@ -190,7 +190,7 @@ impl Salvager {
             let old = old.clone();
             let page = on_own_thread(move || {
                 let old = lock(&old);
-                let page = lookup::keys_after(&**old, after, STEP_KEYS)?;
+                let page = keys::keys_after(&**old, after, STEP_KEYS)?;
                 let needs = needs_of(&**old, &page)?;
                 Ok((needs, page.into_iter().map(|key| salvaged(&**old, key)).collect::<Result<Vec<_>, _>>()?))
             });

@@ -8,18 +8,19 @@ mod backups;
 
 use std::path::Path;
 
-use crate::disk::remains::Remains;
-use strongroom_domain::access::approvals::need;
-use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
-pub use strongroom_domain::command::opened::{LostKey, OpenedKey};
+use strongroom_domain::computers::names::find_by_name;
+use strongroom_domain::computers::need;
 use strongroom_domain::keys::{KeyHistory, KeyRecord};
-use strongroom_domain::reports::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
 use strongroom_domain::salvage::LostChange;
+pub use strongroom_domain::salvage::keys::{LostKey, OpenedKey};
+use strongroom_domain::search;
+use strongroom_domain::search::find::{FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
 use strongroom_store::StoreError;
 use strongroom_values::ids::LogPosition;
 
 use super::ServerError;
+use crate::disk::remains::Remains;
 use crate::raft::NodeError;
 use crate::raft::salvage::disk::Disk;
 pub use crate::raft::salvage::disk::open_key;
@@ -98,7 +99,7 @@ impl OfflineDisk {
     /// # Errors
     /// [`NodeError::Invalid`] if the query is not well formed, [`NodeError::State`] if the storage fails.
     pub fn find(&self, query: &Query) -> Result<FoundKeys, NodeError> {
-        let mut found = lookup::find(&self.0.remains.state, query).map_err(|error| match error {
+        let mut found = search::find(&self.0.remains.state, query).map_err(|error| match error {
             LookupError::Invalid(invalid) => NodeError::Invalid(invalid),
             LookupError::State(error) => NodeError::State(error),
         })?;

@@ -16,14 +16,16 @@
 
 mod damaged;
 
-use crate::raft::admission::feature_level;
-use crate::raft::{now, recovery};
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
 use strongroom_config::Config;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::cluster;
 use strongroom_domain::salvage::Revealers;
+use strongroom_domain::state::features;
+use strongroom_replication::network::peers::Peers;
+use strongroom_replication::replica::LEADER_LOST_ELECTIONS;
+use strongroom_replication::storage::{Storage, sole_voter};
 use strongroom_store::directory::{DataDir, holds_data};
 use strongroom_store::log::StoredVote;
 use strongroom_store::recovery::RecoveryNote;
@@ -34,12 +36,10 @@ use uuid::Uuid;
 
 pub use self::damaged::lacks_identity;
 use super::{Claimed, ServerError, claim, storage_options};
-use crate::raft::recovery::{Allowed, Objection, Survey, ask, survey};
-use crate::raft::{Node, NodeError};
+use crate::raft::admission::feature_level;
+use crate::raft::recovery::{self, Allowed, Objection, Survey, ask, survey};
+use crate::raft::{Node, NodeError, now};
 use crate::seal::{Keyring, OfflineIdentity};
-use strongroom_replication::network::peers::Peers;
-use strongroom_replication::replica::LEADER_LOST_ELECTIONS;
-use strongroom_replication::storage::{Storage, sole_voter};
 
 /// The operator's order.
 #[derive(Debug, Clone, Default)]
@@ -210,7 +210,7 @@ fn check_known(storage: &Storage, revoked: &[String]) -> Result<(), RecoverError
 
 /// A wrong identity must fail before the log is changed.
 fn check_opens(storage: &Storage, identity: &OfflineIdentity) -> Result<(), ServerError> {
-    let record = lookup::keyring(&storage.state_store.view()?).map_err(NodeError::from)?;
+    let record = cluster::keyring(&storage.state_store.view()?).map_err(NodeError::from)?;
     Ok(Keyring::open(&record.ok_or(NodeError::NoCluster)?.age_file, identity).map(drop)?)
 }
 
@@ -286,7 +286,7 @@ async fn check(
         return Err(RecoverError::Unconfirmed(previous));
     }
     // The node must be able to start, because it will commit the new cluster id.
-    let level = lookup::feature_level(&node.storage.state_store.view()?).map_err(NodeError::from)?;
+    let level = features::feature_level(&node.storage.state_store.view()?).map_err(NodeError::from)?;
     feature_level::check(level, node.options.feature_level)?;
     if plan.begun.is_none() {
         // Fails now, and not after the log was changed, if the node cannot open its keyring.

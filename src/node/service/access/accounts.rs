@@ -1,11 +1,12 @@
 //! Imports the accounts of a directory. A timer repeats all of them, so each message is tried on the replica first, and
 //! committed only if it changes something.
 
-use strongroom_domain::access::people::accounts::{self, AccessFinder, AccountStatus, ImportedAccount};
-use strongroom_domain::command::{Action, Answer, Command, Reply};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::directory::lookup::AccessFinder;
+use strongroom_domain::dispatch::{Action, Answer, Command, Reply};
 use strongroom_domain::keys::sealer::NoSealer;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::people::accounts::{AccountStatus, ImportedAccount};
+use strongroom_domain::{audit, directory};
 use strongroom_protocol::proto::{
     self, ImportAccountsRequest, ImportAccountsResponse, ListAccountsRequest, ListAccountsResponse,
 };
@@ -75,7 +76,8 @@ impl Service {
         self.authorize_change(caller, Operation::EscrowMany).await?;
         let ListAccountsRequest { domain, after } = request;
         let after = (!after.is_empty()).then(|| after.parse::<UserName>()).transpose()?;
-        let page = self.read_state(move |view| Ok(accounts::enabled_in(view, &domain, after.as_ref())?));
+        let page =
+            self.read_state(move |view| Ok(directory::lookup::enabled_in(view, &domain, after.as_ref())?));
         let page = page.await?;
         let message = |names: Vec<UserName>| proto::ImportedPerson {
             names: names.into_iter().map(String::from).collect(),
@@ -94,13 +96,13 @@ impl Service {
             for (place, account) in (0_u32..).zip(&accounts) {
                 ended.extend(stakes.would_lose_access(&view, account)?.then_some(place));
             }
-            let (last, head) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
+            let (last, head) = (view.position().unwrap_or_default(), audit::heads(&view)?.audit);
             let mut state = Transaction::over(view);
             let answer =
                 command.apply(&mut state, LogPosition { index: last.index + 1, ..last }, &NoSealer)?;
             // Every change of a person is audited.
             let has_effect =
-                accounts.is_empty() || answer.denial.is_some() || lookup::heads(&state)?.audit != head;
+                accounts.is_empty() || answer.denial.is_some() || audit::heads(&state)?.audit != head;
             Ok::<_, NodeError>(Trial { answer, has_effect, ended })
         });
         trial.await

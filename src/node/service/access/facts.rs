@@ -3,22 +3,21 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::access::approvals::request::purge_asked_by;
-use strongroom_domain::access::credentials::enrolment::devices_of;
-use strongroom_domain::access::matching::SplitRecord;
-use strongroom_domain::access::people::leavers::Disabled;
-use strongroom_domain::access::people::{Person, UserNames};
-use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::access::{Computer, MachineAccess, approvals};
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::callers::reason::{EndCause, Reason};
+use strongroom_domain::computers::devices::enrolled::devices_of;
+use strongroom_domain::computers::{self, Computer, MachineAccess, MachineRecord, UserMachine};
+use strongroom_domain::corrections::erase::{self, purge_asked_by};
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::machines::{MachineRecord, UserMachine};
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::naming::split_records::SplitRecord;
+use strongroom_domain::people::leavers::Disabled;
+use strongroom_domain::people::{Person, UserNames};
+use strongroom_domain::policy;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::ties::assignments::{AssignedBy, Assignment};
 use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyFacts, ListLapsedResponse, MachineFacts, NameFacts,
     PersonFacts,
@@ -43,8 +42,8 @@ pub(in crate::service) fn machine(
     id: &MachineId,
     at: Timestamp,
 ) -> Result<Option<MachineFacts>, StateError> {
-    let Some(machine) = lookup::machine(rows, id)? else { return Ok(None) };
-    let (access, policy) = (Computer::read(rows, &machine.id)?, lookup::policy(rows)?);
+    let Some(machine) = computers::machine(rows, id)? else { return Ok(None) };
+    let (access, policy) = (Computer::read(rows, &machine.id)?, policy::policy(rows)?);
     let mut keys = recent_keys_of(rows, id)?;
     keys.order_by_key(|known| Reverse(known.key.position));
     let unproved = access.unproved_keys(&keys);
@@ -107,7 +106,7 @@ pub(in crate::service) fn machine(
 fn other_machines(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<String>, StateError> {
     let mut machines = BTreeSet::new();
     for id in SecretRecord::read(rows, key.fingerprint)?.keys.into_iter().rev().take(SHARED_MAX) {
-        let copy = lookup::key(rows, id)?
+        let copy = keys::key(rows, id)?
             .filter(|copy| copy.machine != key.machine && !copy.state.is_disputed_or_withdrawn());
         machines.extend(copy.map(|copy| copy.machine.to_string()));
     }
@@ -135,7 +134,7 @@ pub(in crate::service) fn departure(
         loss_reason: loss.map(|loss| loss.reason.clone()).unwrap_or_default(),
         reported_at_ms: last_report.map(|(at, _)| at.0),
         was_encrypted: last_report.map(|(_, was_encrypted)| was_encrypted),
-        purge_at_ms: life.purge_from(approvals::purge_days(rows, policy)?).map(|from| from.0),
+        purge_at_ms: life.purge_from(erase::purge_days(rows, policy)?).map(|from| from.0),
         purge_asked_by: purge_asked_by(rows, access, at)?.map(|by| by.to_string()).unwrap_or_default(),
     }))
 }

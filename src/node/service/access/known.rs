@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_domain::access::people::Person;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::search::FoundBy;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::people::Person;
+use strongroom_domain::search::FoundBy;
 use strongroom_protocol::proto::SearchRequest;
 use strongroom_values::ids::{LOCAL_DOMAIN, UserName};
 

@@ -10,18 +10,17 @@ mod reasons;
 mod suspension;
 mod unassigned;
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::changes::{AccessAction, MachineChange};
-use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::access::names::find_by_name;
-use strongroom_domain::access::people::Person;
-use strongroom_domain::access::records::devices::TrustLevel;
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::access::ties::suspension::Suspension;
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::command::{Action, Command, Reply};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::access::commands::MachineChange;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::computers::devices::TrustLevel;
+use strongroom_domain::computers::names::find_by_name;
+use strongroom_domain::computers::scope::Members;
+use strongroom_domain::computers::{self, Computer};
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::dispatch::{AccessAction, Action, Command, Reply};
+use strongroom_domain::people::Person;
+use strongroom_domain::ties::suspension::Suspension;
 use strongroom_protocol::proto::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ResumeTiesRequest,
@@ -268,7 +267,7 @@ impl Service {
     pub(super) fn meant_machine(&self, members: &Members, name: &str) -> Result<MachineId, ServiceError> {
         let (id, view) = (self.known_machine_among(members, name)?, self.node.view()?);
         let view = members.over(&view);
-        if lookup::machine(&view, &id)?.is_some() {
+        if computers::machine(&view, &id)?.is_some() {
             return Ok(id);
         }
         match find_by_name(&view, &id)?.as_slice() {
@@ -287,7 +286,7 @@ impl Service {
         wanted: TrustLevel,
     ) -> Result<Option<DeviceId>, ServiceError> {
         let view = self.node.view()?;
-        let known = lookup::machine(&view, machine)?;
+        let known = computers::machine(&view, machine)?;
         let access = known.map(|known| Computer::read(&view, &known.id)).transpose()?;
         let devices = access.iter().flat_map(|access| &access.devices);
         let devices: Vec<_> = devices.map(|device| (device.id, device.standing)).collect();

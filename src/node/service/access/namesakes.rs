@@ -1,9 +1,9 @@
 //! Computers that have the same name, such as a laptop and its replacement. The name is the ID of the older one, so a change by
 //! name would silently go to that.
 
-use strongroom_domain::access::lookup::access;
-use strongroom_domain::access::names::{domain_of, find_by_name, is_same_domain, reported_names};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::computers::names::{domain_of, find_by_name, is_same_domain, reported_names};
+use strongroom_domain::computers::{self, access};
+use strongroom_domain::policy;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_values::ids::MachineId;
 use strongroom_values::typed::lower;
@@ -43,14 +43,14 @@ pub(super) fn namesakes(
     for other in find_by_name(rows, &bare)?.into_iter().filter(|other| other != id) {
         let domains = [name.parts().1, &domain_of(rows, &other)?].map(str::to_owned);
         if !domains.contains(&String::new())
-            && !is_same_domain(&lookup::policy(rows)?.domains, &domains[0], &domains[1])
+            && !is_same_domain(&policy::policy(rows)?.domains, &domains[0], &domains[1])
         {
             continue;
         }
         let has_name =
             other.has_host_of(name) || reported_names(rows, &other)?.iter().any(|own| own.host == host);
         if has_name
-            && lookup::machine(rows, &other)?.is_some()
+            && computers::machine(rows, &other)?.is_some()
             && (!is_retired(rows, &other)? || is_retired(rows, id)?)
         {
             others.push(other);
@@ -66,7 +66,7 @@ fn is_retired(rows: &dyn Rows, id: &MachineId) -> Result<bool, StateError> {
 /// The ID, with what tells the computer from its namesakes.
 fn description(rows: &dyn Rows, id: &MachineId) -> Result<String, StateError> {
     let serial = access(rows, id)?.and_then(|access| access.serial);
-    let user = lookup::machine(rows, id)?.and_then(|mut machine| machine.users.pop());
+    let user = computers::machine(rows, id)?.and_then(|mut machine| machine.users.pop());
     let facts = [
         Some(
             serial.map_or_else(|| "no serial number".to_owned(), |serial| format!("serial number {serial}")),

@@ -1,9 +1,9 @@
 //! The problems of a computer that an officer should resolve. There are three [kinds](Problem).
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::records::devices::TrustLevel;
-use strongroom_domain::access::records::drives::is_data_drive;
-use strongroom_domain::access::records::reason::{Problem, Reason};
+use strongroom_domain::callers::reason::{Problem, Reason};
+use strongroom_domain::computers::Computer;
+use strongroom_domain::computers::devices::TrustLevel;
+use strongroom_domain::keys::is_data_drive;
 use strongroom_domain::keys::lookup::origin;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::state::{Rows, StateError};

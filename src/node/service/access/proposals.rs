@@ -5,18 +5,16 @@ use std::cmp::Reverse;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::access::ties::SIGN_IN_DAYS;
-use strongroom_domain::access::ties::account::{Account, MANY_COMPUTERS};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::reason::{EndCause, Reason};
+use strongroom_domain::computers::{self, Computer, UserMachine};
+use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::keys_of;
-use strongroom_domain::keys::sources::ImportLog;
-use strongroom_domain::machines::UserMachine;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::ties::SIGN_IN_DAYS;
+use strongroom_domain::ties::account::{Account, MANY_COMPUTERS};
+use strongroom_domain::ties::assignments::{AssignedBy, Assignment};
 use strongroom_protocol::proto::{AssignmentFacts, ChangeMachineRequest, Proposal};
 use strongroom_util::shell;
 use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName};
@@ -153,7 +151,7 @@ fn reason_for_current_key(
     key: KeyId,
     user: &UserName,
 ) -> Result<Option<Reason>, StateError> {
-    let Some(machine) = lookup::machine(rows, machine)? else { return Ok(None) };
+    let Some(machine) = computers::machine(rows, machine)? else { return Ok(None) };
     let (computer, keys) = (Computer::read(rows, &machine.id)?, keys_of(rows, &machine)?);
     let current = key_that_needs_a_user(rows, &computer, &keys)?.filter(|current| current.key.id == key);
     current

@@ -3,13 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::records::drives::is_data_drive;
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::access::ties::account::Account;
+use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::computers::{self, Computer};
+use strongroom_domain::keys::is_data_drive;
 use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::ties::account::Account;
 use strongroom_protocol::proto::{AccessProblem, KeyAnswer, UserFacts};
 use strongroom_values::ids::{MachineId, Timestamp, UserName};
 use strongroom_values::order::Order as _;
@@ -119,7 +118,7 @@ pub(in crate::service) fn of_user(
     user: &UserName,
     at: Timestamp,
 ) -> Result<Option<Reason>, StateError> {
-    let Some(machine) = lookup::machine(rows, machine)? else { return Ok(None) };
+    let Some(machine) = computers::machine(rows, machine)? else { return Ok(None) };
     let (computer, keys) = (Computer::read(rows, &machine.id)?, recent_keys_of(rows, &machine.id)?);
     let person = Assignee { name: user, other_names: Vec::new() };
     let answers = person.answers(rows, (&computer, at), &keys_to_explain(&computer, &keys))?;

@@ -1,6 +1,6 @@
 //! Tells the staff that a restore has suspended the ties of users to keys.
 
-use strongroom_domain::access::ties::suspension::Suspension;
+use strongroom_domain::ties::suspension::Suspension;
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 

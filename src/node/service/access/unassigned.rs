@@ -1,11 +1,9 @@
 //! The computers in use whose current key goes to nobody. Their users will be refused until an officer assigns them.
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::records::reason::{Problem, Reason};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::reason::{Problem, Reason};
+use strongroom_domain::computers::{self, Computer, MachineRecord};
 use strongroom_domain::keys::rotation::keys_of;
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{ListUnassignedRequest, ListUnassignedResponse, UnassignedMachine};
 use strongroom_values::ids::Timestamp;
@@ -64,7 +62,7 @@ fn unassigned(
         other_users: proposals::other_users(&computer, &proposals),
         proposals,
         machine: machine.id.to_string(),
-        name: lookup::inventory(rows, &machine.id)?.map(|own| own.description.name).unwrap_or_default(),
+        name: computers::inventory(rows, &machine.id)?.map(|own| own.description.name).unwrap_or_default(),
         serial: computer.serial.clone().map(String::from).unwrap_or_default(),
         key_id: current.key.id.to_string(),
         last_user,

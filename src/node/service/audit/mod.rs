@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::audit::context::{PolicyVersion, approver_of};
-use strongroom_domain::audit::query::{Filter, WholeNames, Window};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
-use strongroom_domain::reports::search::list::described_by;
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::denial::DenialCause;
+use strongroom_domain::cluster;
+use strongroom_domain::search::list::described_by;
 use strongroom_domain::state::StateError;
+use strongroom_domain::trail::context::{PolicyVersion, approver_of};
+use strongroom_domain::trail::query::{Filter, WholeNames, Window};
 use strongroom_protocol::proto::audit_part::Part;
 use strongroom_protocol::proto::peer::AuditCheckpointRequest;
 use strongroom_protocol::proto::{
@@ -120,7 +120,7 @@ impl Service {
         let asked = window(&request, head)?;
         let end = if request.newest_first { asked.after } else { asked.to };
         let read =
-            move |view: &View| Ok((asked.within(view, &filter)?, filter, lookup::audit_expiry(view)?.last));
+            move |view: &View| Ok((asked.within(view, &filter)?, filter, audit::audit_expiry(view)?.last));
         let (window, filter, expired_now) = self.read_state(read).await?;
         if expired_now != expired {
             // The answer would not begin where it says. Nothing was sent yet, so the client tries again.
@@ -170,7 +170,7 @@ impl Service {
         version: PolicyVersion,
         sequence: u64,
     ) -> Result<Option<String>, ServiceError> {
-        let after = lookup::audit_expiry(&self.node.view()?)?.last.sequence;
+        let after = audit::audit_expiry(&self.node.view()?)?.last.sequence;
         let mut window = Window { after, to: sequence.saturating_sub(1) };
         if version.number == 0 {
             window.to = window.to.min(FIRST_POLICY_SEQUENCE);
@@ -320,9 +320,9 @@ impl Service {
     async fn ends_of_trail(&self) -> Result<(ChainHead, Checkpoint), ServiceError> {
         // One view for all, so that they belong to the same entry.
         let read = |view: &View| {
-            let cluster = lookup::cluster(view)?.ok_or(NodeError::NoCluster)?;
-            let expired = lookup::audit_expiry(view)?.last;
-            Ok((cluster.id, view.position().unwrap_or_default(), expired, lookup::heads(view)?.audit))
+            let cluster = cluster::cluster(view)?.ok_or(NodeError::NoCluster)?;
+            let expired = audit::audit_expiry(view)?.last;
+            Ok((cluster.id, view.position().unwrap_or_default(), expired, audit::heads(view)?.audit))
         };
         let (cluster, position, expired, head) = self.read_state(read).await?;
         Checkpoint::sign(head, position, cluster, now(), &self.tls)

@@ -1,12 +1,12 @@
 //! Decides which texts of a filter by parts are whole names. `PC-1` means that computer, and not also `PC-10`.
 
-use strongroom_domain::access::credentials::invitations::ProfileRecord;
-use strongroom_domain::access::names::find_by_name;
-use strongroom_domain::access::people::Person;
-use strongroom_domain::audit::query::{Filter, WholeNames, Window};
-use strongroom_domain::machines::UserMachine;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit;
+use strongroom_domain::computers::names::find_by_name;
+use strongroom_domain::computers::{self, UserMachine};
+use strongroom_domain::people::Person;
+use strongroom_domain::people::invitations::ProfileRecord;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::trail::query::{Filter, WholeNames, Window};
 use strongroom_values::ids::{MachineId, UserName};
 
 /// Most of the newest records that are searched for a name that no row has, such as that of a purged computer.
@@ -51,7 +51,7 @@ fn is_staff(rows: &dyn Rows, text: &str) -> Result<bool, StateError> {
 
 fn is_user(rows: &dyn Rows, text: &str) -> Result<bool, StateError> {
     let in_domains =
-        lookup::user_domains(rows, DOMAINS_MAX)?.into_iter().map(|domain| format!(r"{domain}\{text}"));
+        computers::user_domains(rows, DOMAINS_MAX)?.into_iter().map(|domain| format!(r"{domain}\{text}"));
     for user in in_domains.chain([text.to_owned()]).filter_map(|name| name.parse::<UserName>().ok()) {
         if Person::named(rows, &user)?.is_some()
             || !rows.rows::<UserMachine>(&UserMachine::prefix(&user), None, 1)?.is_empty()
@@ -63,7 +63,7 @@ fn is_user(rows: &dyn Rows, text: &str) -> Result<bool, StateError> {
 }
 
 fn is_on_record(rows: &dyn Rows, exact: Filter) -> Result<bool, StateError> {
-    let to = lookup::heads(rows)?.audit.sequence;
+    let to = audit::heads(rows)?.audit.sequence;
     let mut window = Window { after: to.saturating_sub(RECORDS_MAX), to }.within(rows, &exact)?;
     while !window.is_empty() {
         if !window.next_records(rows, &exact, true)?.is_empty() {

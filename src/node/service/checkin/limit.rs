@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, Hash};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::callers::denial::DenialCause;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::HOUR_MS;

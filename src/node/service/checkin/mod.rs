@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_config::CheckinSettings;
-use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::keys;
 use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::{ConfirmKeyRequest, Consistency, EscrowRequest};
 use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_values::secret::Secret;
@@ -179,10 +179,10 @@ impl Checkins {
             )
         })?;
         let (service, id) = (&self.service, envelope.key_id());
-        if lookup::key(&service.node.view()?, id)?.is_none() {
+        if keys::key(&service.node.view()?, id)?.is_none() {
             self.wait_for_quorum().await?;
         }
-        let first = lookup::key(&service.node.view()?, id)?;
+        let first = keys::key(&service.node.view()?, id)?;
         // Every other refusal comes before the decryption. Afterwards it would tell that the content is well formed.
         self.holdings(sender).await?;
         let is_first = first.is_none();

@@ -1,12 +1,10 @@
 //! The rules of a check-in: the changes that a sender may make to the keys of a machine.
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::computers::reported::contact::is_contact_due;
+use strongroom_domain::computers::{self, Computer, MachineRecord};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::machines::reported::contact::is_contact_due;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_values::ids::{DeviceId, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_values::key_state::KeyState;
@@ -36,14 +34,14 @@ pub(super) struct MachineHoldings {
 
 impl MachineHoldings {
     pub fn read(rows: &dyn Rows, id: &MachineId, sender: &Caller) -> Result<Self, StateError> {
-        let machine = lookup::machine(rows, id)?;
+        let machine = computers::machine(rows, id)?;
         let access = machine.as_ref().map(|known| Computer::read(rows, &known.id));
         Ok(Self {
             keys: machine.as_ref().map(|machine| all_keys_of(rows, machine)).transpose()?.unwrap_or_default(),
             access: access.transpose()?,
             device: sender.source.device(),
             machine,
-            last_contact: lookup::last_contact(rows, id)?.map(|contact| contact.at),
+            last_contact: computers::last_contact(rows, id)?.map(|contact| contact.at),
         })
     }
 

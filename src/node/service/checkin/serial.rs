@@ -2,7 +2,7 @@
 //!
 //! The name of the computer never chooses the machine: users choose that name, and many choose the same.
 
-use strongroom_domain::reports::lookup;
+use strongroom_domain::computers;
 use strongroom_values::ids::MachineId;
 use strongroom_values::secret::Secret;
 
@@ -22,7 +22,7 @@ impl Checkins {
         // A machine that is stored with the dots of its serial number keeps its keys and its rotation.
         if let Some(exact) = exact_machine(serial).filter(|exact| Some(exact) != usual.as_ref()) {
             let id = self.service.known_machine(exact.as_str())?;
-            if lookup::machine(&self.service.node.view()?, &id).map_err(NodeError::from)?.is_some() {
+            if computers::machine(&self.service.node.view()?, &id).map_err(NodeError::from)?.is_some() {
                 return Ok(Some(exact));
             }
         }

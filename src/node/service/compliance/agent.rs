@@ -1,7 +1,7 @@
 //! What the agent of a machine has last said of its own work, for people.
 
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::compliance::agent::{AgentReport, HardwareTest, SecureBootBinding};
+use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::reported::agent::{AgentReport, HardwareTest, SecureBootBinding};
 use strongroom_domain::reports::Bundle;
 use strongroom_protocol::proto::{AgentFacts, AgentFault};
 

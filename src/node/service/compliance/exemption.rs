@@ -1,6 +1,6 @@
 //! Exemptions from the compliance policy, as they are decided on and listed.
 
-use strongroom_domain::compliance::{
+use strongroom_domain::computers::exemption::{
     EndedExemption, Exemption, ExemptionGrant, ExemptionRequest, ExemptionRuling,
 };
 use strongroom_domain::state::{Rows, RowsExt as _};

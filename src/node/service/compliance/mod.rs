@@ -7,12 +7,15 @@ mod requirements;
 mod round;
 mod upload;
 
-use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::command::{Action, DecideExemption, Reply, RequestExemption, SetPolicy};
-use strongroom_domain::compliance::CompliancePolicy;
-use strongroom_domain::machines::reported::StateAt;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::{Bundle, ReportKind, lookup};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::compliance::exemptions::{DecideExemption, RequestExemption};
+use strongroom_domain::compliance::{self, CompliancePolicy};
+use strongroom_domain::computers;
+use strongroom_domain::computers::reported::StateAt;
+use strongroom_domain::computers::scope::Members;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::policy::commands::SetPolicy;
+use strongroom_domain::reports::{Bundle, ReportKind};
 use strongroom_protocol::proto::{
     Consistency, DecideExemptionRequest, DecideExemptionResponse, GetComplianceRequest,
     GetComplianceResponse, ListExemptionsRequest, ListExemptionsResponse, PutComplianceRequest,
@@ -114,7 +117,7 @@ impl Service {
         let listed = self.read_state(move |view| {
             let view = &members.over(view);
             let Some(machine) = machine else { return list(view, after, filter, limit, at) };
-            let exemption = lookup::exemption(view, &machine)?;
+            let exemption = computers::exemption(view, &machine)?;
             Ok((exemption.map(|exemption| entries(&exemption, filter, at)).unwrap_or_default(), None))
         });
         let (exemptions, next) = listed.await?;
@@ -146,7 +149,7 @@ impl Service {
     ) -> Result<ShowCompliancePolicyResponse, ServiceError> {
         self.authorize(caller, Operation::ReadCompliance)?;
         let freshness = self.fresh(request.consistency).await?;
-        let record = self.read_state(|view| Ok(lookup::compliance_policy_record(view)?)).await?;
+        let record = self.read_state(|view| Ok(compliance::compliance_policy_record(view)?)).await?;
         let policy = CompliancePolicy::stored(record.as_ref().map_or("{}", |record| &record.policy))?;
         Ok(ShowCompliancePolicyResponse {
             version: record.as_ref().map_or(0, |record| record.version),
@@ -167,7 +170,7 @@ impl Service {
     ) -> Result<SetCompliancePolicyResponse, ServiceError> {
         self.authorize(caller, Operation::SetCompliancePolicy)?;
         // Apply refuses the change unless the version `replaces` is in force, so that is the one to compare with.
-        let in_force = || self.read_state(|view| Ok(lookup::compliance_policy_record(view)?));
+        let in_force = || self.read_state(|view| Ok(compliance::compliance_policy_record(view)?));
         let mut replaced = in_force().await?;
         if replaced.as_ref().map_or(0, |record| record.version) < request.replaces {
             self.fresh(Consistency::Quorum.into()).await?;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::compliance::CompliancePolicy;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::mode::{AgentMode, ModeDecision, ModeSubject};
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::compliance::{self, CompliancePolicy};
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::policy;
 use strongroom_domain::policy::patterns::PatternSet;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_store::view::View;
 use strongroom_values::ids::MachineId;
@@ -32,7 +32,7 @@ impl Service {
     /// The mode of a computer that the caller was allowed to see.
     pub(crate) async fn agent_mode(&self, id: MachineId) -> Result<ModeDecision, ServiceError> {
         let read = move |view: &View| {
-            Ok(lookup::compliance_policy(view)?.decide(&ModeSubject::read(view, &id, &id)?))
+            Ok(compliance::compliance_policy(view)?.decide(&ModeSubject::read(view, &id, &id)?))
         };
         Ok(self.read_state(read).await?)
     }
@@ -42,10 +42,10 @@ impl Service {
         self.authorize(caller, Operation::ReadCompliance)?;
         let _slot = self.streams.lists.take()?;
         let read = |view: &View| {
-            let reveals = lookup::policy(view)?;
+            let reveals = policy::policy(view)?;
             let groups =
                 reveals.machine_groups().map(|(name, patterns)| (name.clone(), PatternSet::new(patterns)));
-            Ok(Arc::new((lookup::compliance_policy(view)?, Vec::from_iter(groups))))
+            Ok(Arc::new((compliance::compliance_policy(view)?, Vec::from_iter(groups))))
         };
         let rules = self.read_state(read).await?;
         let (mut counts, mut after) = (ModeCounts::default(), None::<Vec<u8>>);

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::names::find_by_name;
+use strongroom_domain::callers::{Operation, allows};
+use strongroom_domain::compliance;
 use strongroom_domain::compliance::mode::ModeSubject;
-use strongroom_domain::policy::{Operation, allows};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::computers::names::find_by_name;
 use strongroom_protocol::proto::{
     Consistency, DriveRequirements, MachineRequirements, ShowRequirementsRequest,
 };
@@ -58,12 +58,12 @@ impl Service {
                 let view = &node.view()?;
                 // A person means the machine that `report computer` shows for this name.
                 let found = if is_reader { find_by_name(view, &named)?.into_iter().next() } else { None };
-                let (machine, policy) = (found.unwrap_or(named), lookup::compliance_policy(view)?);
+                let (machine, policy) = (found.unwrap_or(named), compliance::compliance_policy(view)?);
                 let (told, group) = policy.requirements(view, &machine, now())?;
                 let waits_for_unit = policy.depends_on_units()
                     && policy.decide(&ModeSubject::read(view, &machine, &called)?).awaited_group.is_some();
                 let policy_version =
-                    lookup::compliance_policy_record(view)?.map_or(0, |record| record.version);
+                    compliance::compliance_policy_record(view)?.map_or(0, |record| record.version);
                 Ok(Answer { machine, told, group, policy_version, waits_for_unit })
             })
         };

@@ -6,21 +6,20 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use strongroom_domain::access::approvals;
-use strongroom_domain::access::names::domain_by;
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::apply::COMPLIANCE_BATCH_MAX;
-use strongroom_domain::command::{Action, Contact, Reply, UploadOutcome};
-use strongroom_domain::compliance::agent::AgentReport;
-use strongroom_domain::compliance::agent_record::AgentRecord;
-use strongroom_domain::machines::reported::{ComplianceDocument, MachineReport, Merged};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::compliance::upload::{COMPLIANCE_BATCH_MAX, Contact, UploadOutcome};
+use strongroom_domain::computers::devices::agent_record::AgentRecord;
+use strongroom_domain::computers::names::domain_by;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::computers::reported::agent::AgentReport;
+use strongroom_domain::computers::reported::{ComplianceDocument, MachineReport, Merged};
+use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::state::keyed::KeyedRow as _;
+use strongroom_domain::{approvals, computers};
 use strongroom_protocol::proto::{
-    self as proto, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse, WaitingUsers,
+    PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse, WaitingUsers,
 };
-use strongroom_protocol::wording;
+use strongroom_protocol::{proto, wording};
 use strongroom_store::view::View;
 use strongroom_values::ids::Role;
 use strongroom_values::refusal::Refusal;
@@ -171,7 +170,7 @@ impl Service {
                 let (machine, digest) = (&report.machine, report.digest());
                 let stored = || AgentRecord::read(view, &machine.row_key());
                 let is_known = (!repeats_users || report.users.is_empty())
-                    && lookup::is_last_report(view, machine, &digest)?
+                    && computers::is_last_report(view, machine, &digest)?
                     && stored()?.and_then(|record| record.report) == own;
                 Ok(is_known.then(|| Contact { machine: machine.clone(), at: report.at, digest }))
             };

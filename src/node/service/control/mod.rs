@@ -1,4 +1,4 @@
-//! [Two-person control](strongroom_domain::access::approvals): its switch, its queue, and the lifting of blocks.
+//! [Two-person control](strongroom_domain::approvals): its switch, its queue, and the lifting of blocks.
 
 #[cfg(test)]
 mod classes;
@@ -7,16 +7,16 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use strongroom_domain::access::approvals;
-use strongroom_domain::access::approvals::request::Request;
-use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::credentials::invitations::InvitationRecord;
-use strongroom_domain::access::credentials::setup::profiles_of_setup;
-use strongroom_domain::access::records::control::Control;
-use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::policy::document::Policy;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::approvals::switch::Control;
+use strongroom_domain::approvals::{self, Request};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::cluster;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::people::invitations::InvitationRecord;
+use strongroom_domain::people::setup::profiles_of_setup;
+use strongroom_domain::policy::document::{self, Policy};
+use strongroom_domain::policy::{self};
+use strongroom_domain::reveals::approval::DecideApproval;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
@@ -171,7 +171,7 @@ impl Service {
             Some(_) => self.acting(caller.clone(), |role| (role == Role::Officer).then_some(0)),
             None => caller.clone(),
         };
-        if !decides(caller) || lookup::approval(&self.node.view()?, id)?.is_some() {
+        if !decides(caller) || approvals::reveal_request(&self.node.view()?, id)?.is_some() {
             return Ok(false);
         }
         let known = self.read_state(move |view| {
@@ -227,7 +227,7 @@ impl Service {
         }
         let warning = format!(
             "the policy does not limit how many keys one person can reveal. Set limits.person_per_day to {}",
-            approvals::REVEALS_PER_DAY
+            document::REVEALS_PER_DAY
         );
         let is_unlimited = self.read_state(|view| Ok(lacks_reveal_limit(view)?)).await.ok()?;
         is_unlimited.then(|| Remedy::RevealLimit.of(warning))
@@ -268,10 +268,10 @@ fn switch(rows: &dyn Rows) -> Result<TwoPersonControl, StateError> {
 
 /// Two-person control has a limit of its own, and in a trial cluster one profile makes all requests.
 fn lacks_reveal_limit(rows: &dyn Rows) -> Result<bool, StateError> {
-    let limits = lookup::policy(rows)?.limits;
+    let limits = policy::policy(rows)?.limits;
     Ok(limits.person_per_day.or(limits.person_per_hour).is_none()
         && !approvals::is_on(rows)?
-        && lookup::cluster(rows)?.is_some_and(|cluster| !cluster.is_trial))
+        && cluster::cluster(rows)?.is_some_and(|cluster| !cluster.is_trial))
 }
 
 fn advice(rows: &dyn Rows) -> Result<Vec<String>, StateError> {

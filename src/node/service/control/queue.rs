@@ -1,14 +1,16 @@
 //! The queue as a second person sees it: guarded commands, invitations and exemptions in one form.
 
-use strongroom_domain::access::approvals::request::{Listed, Request, RequestedAction, key_fingerprint};
-use strongroom_domain::access::approvals::second;
-use strongroom_domain::access::credentials::invitations::{INVITATIONS_MAX, InvitationRecord, Invitee, Seat};
-use strongroom_domain::command::Reply;
-use strongroom_domain::command::requests::RequestRow;
-use strongroom_domain::keys::sources::ImportLog;
+use strongroom_domain::approvals::request::key_fingerprint;
+use strongroom_domain::approvals::{Listed, Request, RequestedAction};
+use strongroom_domain::callers::invitee::{Invitee, Seat};
+use strongroom_domain::callers::is_second;
+use strongroom_domain::context::requests::RequestRow;
+use strongroom_domain::dispatch::Reply;
+use strongroom_domain::import_log::ImportLog;
+use strongroom_domain::people::invitations::{INVITATIONS_MAX, InvitationRecord};
+use strongroom_domain::people::setup;
+use strongroom_domain::policy;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::policy::is_second;
-use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{Exemption, GuardedRequest, RequestedMachine, ShowRequestResponse};
 use strongroom_values::ids::{Identity, MachineId, RequestId, Role, Timestamp};
@@ -110,7 +112,7 @@ fn of_deed(rows: &dyn Rows, caller: &Caller, request: &Request) -> Result<Guarde
 fn details(rows: &dyn Rows, request: &Request) -> Result<Vec<String>, StateError> {
     Ok(match &request.deed {
         RequestedAction::SetPolicy { policy, .. } => {
-            difference::between(&lookup::policy(rows)?.to_json(), &Policy::stored(policy)?.to_json())
+            difference::between(&policy::policy(rows)?.to_json(), &Policy::stored(policy)?.to_json())
         }
         RequestedAction::Admit { invitation, public_key, .. } => vec![
             format!(
@@ -191,5 +193,5 @@ fn obstacle(rows: &dyn Rows, caller: &Caller, first: &Identity) -> Result<String
     if !is_second(&caller.identity, &first.person()) {
         return Ok("you cannot approve your own request. Ask another approver".to_owned());
     }
-    Ok(second::check_credential(rows, &caller.source)?.err().map(|why| why.to_string()).unwrap_or_default())
+    Ok(setup::check_credential(rows, &caller.source)?.err().map(|why| why.to_string()).unwrap_or_default())
 }

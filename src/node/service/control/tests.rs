@@ -1,9 +1,10 @@
 //! The control through nodes of this process and their clients.
 
 use strongroom_client::{Client, ClientError, ClientOptions};
-use strongroom_domain::access::credentials::revocation::ListPart;
-use strongroom_domain::access::credentials::source::Source;
+use strongroom_domain::callers::source::Source;
+use strongroom_domain::cluster;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
+use strongroom_domain::revocation::ListPart;
 use strongroom_domain::salvage::{Change, LostChange};
 use strongroom_protocol::metadata::APPROVAL_KEY;
 use strongroom_protocol::proto::Consistency;
@@ -84,7 +85,7 @@ async fn a_new_member_gets_nothing_until_it_is_granted() {
     let id = request_of(add_third().await);
     assert_eq!(request_of(add_third().await), id);
     assert!(!nodes[0].node.is_member(3));
-    assert!(lookup::node(&nodes[0].node.view().unwrap(), 3).unwrap().is_none());
+    assert!(cluster::node(&nodes[0].node.view().unwrap(), 3).unwrap().is_none());
     let answer = root(&fixture, 3, 1).decide_approval(id, true).await;
     assert!(matches!(answer, Err(ClientError::Denied(_) | ClientError::Refused { .. })), "{answer:?}");
     root(&fixture, 1, 1).decide_approval(id, true).await.unwrap();

@@ -1,16 +1,19 @@
 //! What surrounds the rows of an import: the ids of their source, and the counts of what they change.
 
-use strongroom_domain::access::matching::StatedUsers;
-use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::apply::{ForeseenKey, ForeseenRow, ImportChanges, MACHINES_PER_ENTRY_MAX};
-use strongroom_domain::command::Action;
-use strongroom_domain::keys::sources::ImportLog;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::computers::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::import_log::ImportLog;
+use strongroom_domain::import_log::totals::ImportChanges;
+use strongroom_domain::imports::StatedUsers;
+use strongroom_domain::imports::preview::{ForeseenKey, ForeseenRow};
+use strongroom_domain::imports::sources::{RowDetails, SourceLink};
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::cache::Cached;
+use strongroom_protocol::proto;
 use strongroom_protocol::proto::{
-    self as proto, CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
+    CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
 };
 use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{Invalid, LogPosition, MachineId, Timestamp};

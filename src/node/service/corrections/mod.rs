@@ -6,15 +6,16 @@ mod verify;
 
 use std::cmp::Reverse;
 
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::apply::check_reason;
-use strongroom_domain::command::Action;
-use strongroom_domain::command::correction::Correction;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::keys::prefix::KeyIdPrefix;
-use strongroom_domain::keys::sources::ImportLog;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup::{self, Query};
+use strongroom_domain::policy::reason::check_reason;
+use strongroom_domain::search::find::Query;
 use strongroom_domain::state::{Row as _, Rows, RowsExt as _, StateError};
+use strongroom_domain::{policy, search};
 use strongroom_protocol::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ImportFacts, ListDeparturesRequest,
     ListDeparturesResponse, ListImportsRequest, ListImportsResponse, MachineFacts, UndoImportRequest,
@@ -73,7 +74,7 @@ impl Service {
         }
         let read = self.read_state(move |view| {
             let (page, policy): (Vec<MachineAccess>, _) =
-                (view.rows(&[], Some(after.as_bytes()), PAGE_ROWS)?, lookup::policy(view)?);
+                (view.rows(&[], Some(after.as_bytes()), PAGE_ROWS)?, policy::policy(view)?);
             let next = page.last().filter(|_| page.len() == PAGE_ROWS).map(|last| last.machine.to_string());
             let mut machines = Vec::new();
             for access in &page {
@@ -159,7 +160,7 @@ impl Service {
         let prefix: KeyIdPrefix = typed.parse()?;
         let digits = prefix.digits().to_owned();
         let query = Query { key_id_prefix: Some(prefix), ..Query::default() };
-        let mut found = self.read_state(move |view| Ok(lookup::find_at(view, &query, now())?)).await?.keys;
+        let mut found = self.read_state(move |view| Ok(search::find_at(view, &query, now())?)).await?.keys;
         // The search also gives the rivals of a key.
         found.retain(|found| found.key.id.0.simple().to_string().starts_with(&digits));
         match found.as_slice() {

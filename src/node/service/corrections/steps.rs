@@ -1,20 +1,21 @@
 //! Corrections that may concern every machine. Each call reads one page of this replica, commits what it finds there,
 //! and says where the next call goes on. So no call takes long, and any node can take the next one.
 
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::people::{Person, UserNames};
-use strongroom_domain::access::records::usage::Usage;
 use strongroom_domain::audit::facts::Facts;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::Action;
-use strongroom_domain::command::correction::{Correction, REFILED_PER_ENTRY_MAX};
-use strongroom_domain::compliance::past::MachinePast;
-use strongroom_domain::keys::sources::{ImportLog, KeySources};
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::machines::reported::ComplianceRecord;
-use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
+use strongroom_domain::audit::{self, AUDIT_PAGE_MAX, AuditRecord};
+use strongroom_domain::computers::past::MachinePast;
+use strongroom_domain::computers::reported::ComplianceRecord;
+use strongroom_domain::computers::usage::Usage;
+use strongroom_domain::computers::{self, MachineAccess, MachineRecord};
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
+use strongroom_domain::import_log::ImportLog;
+use strongroom_domain::keys::sources::KeySources;
+use strongroom_domain::people::{Person, UserNames};
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::{Row, Rows, RowsExt as _, StateError};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
 use strongroom_values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 
@@ -79,7 +80,7 @@ impl Service {
                 .await?;
             return Ok(CorrectionStep { changes, next, waiting_users: None });
         }
-        let audited = lookup::heads(&self.node.view()?).map_err(NodeError::from)?.audit.sequence;
+        let audited = audit::heads(&self.node.view()?).map_err(NodeError::from)?.audit.sequence;
         let committed = self.unless_removed(self.commit_to_end(&command, None)).await?;
         self.node.wait_applied(committed.position.index).await?;
         let changes = self.read_state(move |view| Ok(undone(view, audited, &by)?)).await?;
@@ -100,7 +101,7 @@ impl Service {
             let is_named = |machine: &MachineRecord| {
                 let report = view.row::<ComplianceRecord>(&machine.key())?.map(|record| record.report.users);
                 Ok(machine.users.iter().chain(report.iter().flatten()).any(|user| all.contains(user))
-                    || lookup::access(view, &machine.id)?.is_some_and(|access| access.mentions(&all))
+                    || computers::access(view, &machine.id)?.is_some_and(|access| access.mentions(&all))
                     || MachinePast::read(view, &machine.id)?.mentions(&all))
             };
             let found = page(view, after.as_bytes(), is_named, |machine| machine.id.clone())?;

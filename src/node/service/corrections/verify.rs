@@ -1,11 +1,10 @@
 //! Proof that the cluster has the secrets of a file, before the system that made the file is switched off.
 
-use strongroom_domain::access::in_use;
-use strongroom_domain::access::names::resolve;
-use strongroom_domain::access::{Computer, MachineAccess};
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::computers::keys::in_use;
+use strongroom_domain::computers::names::resolve;
+use strongroom_domain::computers::{self, Computer, MachineAccess};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
 use strongroom_values::deposit::ImportedDeposit;
@@ -52,7 +51,7 @@ fn verify_one(
     let mut copies = Vec::new();
     // A secret with very many copies may not list this one.
     for id in deposit.key_id.into_iter().chain(secret.keys.iter().copied()) {
-        let Some(key) = lookup::key(rows, id)?.filter(|key| key.fingerprint == secret.fingerprint) else {
+        let Some(key) = keys::key(rows, id)?.filter(|key| key.fingerprint == secret.fingerprint) else {
             continue;
         };
         let is_meant = match deposit.key_id {
@@ -104,13 +103,13 @@ fn verify_one(
             () => String::new(),
         };
         let is_covered = |access: MachineAccess| in_use::is_covered(rows, &access.life, id);
-        let is_retired = lookup::access(rows, &key.machine)?.map_or(Ok(false), is_covered)?;
+        let is_retired = computers::access(rows, &key.machine)?.map_or(Ok(false), is_covered)?;
         VerifiedKey { is_there: true, remark, is_retired }
     })
 }
 
 fn why_absent(rows: &dyn Rows, id: Option<KeyId>, secret: &SecretRecord) -> Result<&'static str, StateError> {
-    Ok(match id.map(|id| lookup::key(rows, id)).transpose()?.flatten() {
+    Ok(match id.map(|id| keys::key(rows, id)).transpose()?.flatten() {
         Some(_) => "a different key is stored under this key ID",
         None if secret.is_purged() && id.is_some_and(|id| secret.former_ids.contains(&id)) => {
             "this key was purged"

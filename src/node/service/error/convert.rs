@@ -3,14 +3,16 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::audit::journal::DegradedAsk;
-use strongroom_domain::command::{ApprovalAsked, Reply};
+use strongroom_domain::callers::denial::{Denial, DenialCause};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::dispatch::Reply;
+use strongroom_domain::reveals::ApprovalAsked;
+use strongroom_domain::reveals::journal::DegradedAsk;
 use strongroom_domain::state::StateError;
+use strongroom_duties::Failure;
 use strongroom_protocol::proto::RefusedRecord;
 use strongroom_protocol::wording;
+use strongroom_replication::network::PeerError;
 use strongroom_store::StoreError;
 use strongroom_util::error::chain;
 use strongroom_values::ids::{Invalid, NodeId, RequestId};
@@ -21,8 +23,6 @@ use crate::backup::BackupError;
 use crate::raft::NodeError;
 use crate::raft::membership::Obstacle;
 use crate::seal::SealError;
-use strongroom_duties::Failure;
-use strongroom_replication::network::PeerError;
 
 impl From<NodeError> for ServiceError {
     fn from(error: NodeError) -> Self {

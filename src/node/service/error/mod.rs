@@ -10,9 +10,8 @@ pub use convert::{degraded, needs_approval, needs_approval_alone, shared};
 pub(super) use convert::{degraded_reveal, key_changed, refused, unexpected, unknown_machine};
 pub use kind::ErrorKind;
 pub(super) use remote::{interrupted, is_broken};
-use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::callers::denial::{Denial, DenialCause};
+use strongroom_domain::callers::reason::Reason;
 use strongroom_protocol::metadata::{
     APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, EXPLANATION_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
     RETRY_AFTER_KEY,

@@ -1,6 +1,6 @@
 //! Errors that come from another node. The service calls other nodes by gRPC, so this file alone knows its statuses.
 
-use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::callers::denial::DenialCause;
 use strongroom_protocol::metadata::{
     APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
 };

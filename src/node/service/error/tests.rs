@@ -1,4 +1,4 @@
-use strongroom_domain::access::records::denial::Denial;
+use strongroom_domain::callers::denial::Denial;
 use strongroom_protocol::proto::peer::RelayedRefusal;
 use strongroom_values::ids::{Invalid, Timestamp};
 use strongroom_values::refusal::Refusal;

@@ -4,15 +4,14 @@ use std::collections::HashMap;
 use std::mem::take;
 use std::time::Duration;
 
-use strongroom_domain::access::matching::StatedUsers;
-use strongroom_domain::access::names::resolve;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::apply::{
-    ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES,
-};
-use strongroom_domain::command::{Action, EscrowAnswer, Escrowed, ImportedKey, Reply};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::computers::names::resolve;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::escrow::{Escrowed, SEALED_OVERHEAD_MAX_BYTES};
+use strongroom_domain::imports::StatedUsers;
+use strongroom_domain::imports::key_rows::{ESCROWS_PER_ENTRY_MAX, EscrowAnswer, ImportedKey};
+use strongroom_domain::keys::{self, ESCROWS_PER_ENTRY_MAX_BYTES};
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::{
     EscrowManyAnswer, EscrowManyResponse, EscrowRequest, KeptRecord, WaitingUsers,
@@ -159,7 +158,7 @@ impl Service {
     ) -> Result<MachineId, NodeError> {
         let fingerprint = keyring.fingerprint(&deposit.secret);
         if let Some(id) = deposit.key_id.filter(|_| !says_more)
-            && let Some(holder) = lookup::key(&self.node.view()?, id)?
+            && let Some(holder) = keys::key(&self.node.view()?, id)?
             && holder.fingerprint != fingerprint
             && !holder.state.is_disputed_or_withdrawn()
             && !holder.machine.is_stand_in()
@@ -213,7 +212,7 @@ impl Service {
             return Ok(());
         }
         let view = self.node.view()?;
-        if let Some(stored) = key_id.map(|id| lookup::key(&view, id)).transpose()?.flatten()
+        if let Some(stored) = key_id.map(|id| keys::key(&view, id)).transpose()?.flatten()
             && resolve(&view, &label.machine, &label.domain)?.id() == stored.machine
             && label.place(&view)?.id() != stored.machine
         {

@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{EscrowManyRequest, EscrowManyResponse, EscrowRequest};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;

@@ -1,8 +1,8 @@
 //! The lists of the evidence that name what its figures only count.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit::evidence::{BoundedList, TextTime};
 use strongroom_domain::reports::census::MachineLine;
+use strongroom_domain::trail::evidence::{BoundedList, TextTime};
 use strongroom_protocol::proto::{ListAccessRequest, Profile};
 use strongroom_values::ids::Timestamp;
 use strongroom_values::words::ReasonKind;

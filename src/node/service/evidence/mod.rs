@@ -8,19 +8,21 @@ use std::collections::BTreeMap;
 
 use futures_util::stream;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::credentials::scope::{Members, Scope};
-use strongroom_domain::audit::context::PolicyVersion;
-use strongroom_domain::audit::evidence::{
+use strongroom_domain::backups::backup_records;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::computers::exemption::Exemption;
+use strongroom_domain::computers::past::MachinePast;
+use strongroom_domain::computers::scope::Members;
+use strongroom_domain::reports::MachineFilter;
+use strongroom_domain::reports::census::LineOrder;
+use strongroom_domain::state::RowsExt as _;
+use strongroom_domain::trail::context::PolicyVersion;
+use strongroom_domain::trail::evidence::{
     BoundedList, HeldExemption, LIST_ENTRIES_MAX, Period, PeriodRecords, TextTime,
 };
-use strongroom_domain::audit::query::{Filter, Window};
-use strongroom_domain::cluster::backup::backup_records;
-use strongroom_domain::compliance::Exemption;
-use strongroom_domain::compliance::past::MachinePast;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::census::LineOrder;
-use strongroom_domain::reports::{MachineFilter, lookup};
-use strongroom_domain::state::RowsExt as _;
+use strongroom_domain::trail::query::{Filter, Window};
+use strongroom_domain::{approvals, audit, cluster};
 use strongroom_protocol::proto::{CheckpointsRequest, EvidenceRequest, EvidenceResponse};
 use strongroom_protocol::signed::evidence::EvidenceFile;
 use strongroom_store::view::View;
@@ -124,7 +126,7 @@ impl Service {
             .retain(|journal| journal.since.0 < period.until.0 && period.since.0 <= journal.until.0);
         let backups = backup_records(&self.node.view()?)?.into_iter();
         let last_backups = backups.filter_map(|of| Some((of.node, TextTime(of.verified?.at)))).collect();
-        let two_person_control = strongroom_domain::access::records::control::is_on(&self.node.view()?)?;
+        let two_person_control = approvals::is_on(&self.node.view()?)?;
         let made_for = caller.identity.to_string();
         let report = EvidenceReport {
             period,
@@ -142,7 +144,7 @@ impl Service {
         };
         let report = serde_json::to_string(&report)
             .map_err(|why| ServiceError::bug(format!("the node could not write the evidence file: {why}")))?;
-        let cluster = lookup::cluster(&self.node.view()?)?.ok_or(NodeError::NoCluster)?.id;
+        let cluster = cluster::cluster(&self.node.view()?)?.ok_or(NodeError::NoCluster)?.id;
         EvidenceFile::sign(&report, cluster, now(), &self.tls)
             .map(|document| EvidenceResponse { document })
             .map_err(|error| {
@@ -220,8 +222,8 @@ impl Service {
         let filter = Filter { since: Some(period.since.0), until: Some(period.until.0), ..Filter::default() };
         let times = filter.clone();
         let begin = move |view: &View| {
-            let whole = Window { after: 0, to: lookup::heads(view)?.audit.sequence };
-            Ok((whole.within(view, &times)?, lookup::audit_expiry(view)?.reaches_into(times.since)))
+            let whole = Window { after: 0, to: audit::heads(view)?.audit.sequence };
+            Ok((whole.within(view, &times)?, audit::audit_expiry(view)?.reaches_into(times.since)))
         };
         let (mut window, expired_until) = self.read_state(begin).await?;
         let mut records = PeriodRecords::default();

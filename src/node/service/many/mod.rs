@@ -1,16 +1,16 @@
-//! [Many keys with one approval](strongroom_domain::access::approvals::many): the request, and its pages.
+//! [Many keys with one approval](strongroom_domain::reveals::many): the request, and its pages.
 
 mod queue;
 mod select;
 mod wave;
 
-use strongroom_domain::access::approvals::many::{
+use strongroom_domain::callers::Operation;
+use strongroom_domain::computers::need::Need;
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::reveals::many::{
     self, ASKED_PER_ENTRY_MAX, AskMany, ManyRequest, Omission, Page, RevealMany,
 };
-use strongroom_domain::access::approvals::need::Need;
-use strongroom_domain::command::{Action, Command, Reply};
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::{keys, policy};
 use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, LeftOutKey, RevealManyRequest, RevealManyResponse, RevealedKey,
 };
@@ -143,7 +143,7 @@ impl Service {
                 id: many.request.id.to_string(),
                 machines: many.request.machines,
                 expires_at_ms: many.request.expires_at.0,
-                granted_by: many.second(&lookup::policy(view)?).map(ToString::to_string).unwrap_or_default(),
+                granted_by: many.second(&policy::policy(view)?).map(ToString::to_string).unwrap_or_default(),
                 unknown,
                 not_listed,
                 freshness: None,
@@ -272,7 +272,7 @@ fn next_page(
 ) -> Result<Result<(ManyRequest, Page), ServiceError>, NodeError> {
     let own = open.into_iter().find(|own| own.request.has_had_id(id) && own.is_of(&desk.identity));
     let Some(many) = own else { return Ok(Err(ServiceError::from(many::gone(id)))) };
-    if let Err(waits) = many.second(&lookup::policy(view)?) {
+    if let Err(waits) = many.second(&policy::policy(view)?) {
         return Ok(Err(ServiceError::refused(waits.into(), Some(waits))));
     }
     let mut page = many.page(view, &desk.source.members(view)?, after)?;
@@ -301,7 +301,7 @@ fn open_page(
     let (keyring, mut keys) = (node.keyring_in(view)?, Vec::new());
     for id in ids {
         // It was purged a moment ago.
-        let Some(key) = lookup::key(view, id)? else { continue };
+        let Some(key) = keys::key(view, id)? else { continue };
         // The id may have gone to another secret or machine since the page was audited.
         if many.is_older_than(view, &key)? {
             left_out.push((key.machine, Some(id), Omission::Newer));
@@ -338,7 +338,7 @@ fn described(
     view: &View,
     left_out: Vec<(MachineId, Option<KeyId>, Omission)>,
 ) -> Result<Vec<LeftOutKey>, NodeError> {
-    let policy = lookup::policy(view)?;
+    let policy = policy::policy(view)?;
     let need_of = |key| Need::of(view, &policy, key).ok().flatten();
     let describe = |(machine, key, why): (MachineId, Option<KeyId>, Omission)| LeftOutKey {
         machine: machine.to_string(),

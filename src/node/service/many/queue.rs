@@ -1,9 +1,9 @@
 //! Requests for many keys as their second persons see them. The approvers of reveals decide about them, within their scopes.
 
-use strongroom_domain::access::approvals::many::ManyRequest;
-use strongroom_domain::access::approvals::request::Request;
-use strongroom_domain::policy::{Operation, allows};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::approvals::Request;
+use strongroom_domain::callers::{Operation, allows};
+use strongroom_domain::policy;
+use strongroom_domain::reveals::many::ManyRequest;
 use strongroom_domain::state::StateError;
 use strongroom_protocol::proto::{GuardedRequest, RequestedMachine, ShowRequestResponse};
 use strongroom_store::view::View;
@@ -77,7 +77,7 @@ fn describe(view: &View, caller: &Caller, many: &ManyRequest) -> Result<Option<G
         return Ok(None);
     }
     let Request { id, deed, machines, asked_by, asked_at, expires_at, .. } = &many.request;
-    let granted_by = many.second(&lookup::policy(view)?).ok();
+    let granted_by = many.second(&policy::policy(view)?).ok();
     let obstacle = match granted_by {
         Some(_) => Some("the request is already approved".to_owned()),
         None => many.check_second(view, &caller.identity, &caller.source)?.err().map(|why| why.to_string()),

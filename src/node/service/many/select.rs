@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::access::approvals::many::select::{self, Filter};
-use strongroom_domain::access::approvals::request::LISTED_MAX;
+use strongroom_domain::approvals::request::LISTED_MAX;
+use strongroom_domain::reveals::many::select::{self, Filter};
 use strongroom_protocol::proto::AskManyRequest;
 use strongroom_values::ids::{Invalid, MachineId, RequestId};
 

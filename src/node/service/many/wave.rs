@@ -1,6 +1,6 @@
 //! What the status says about keys that were shown in bulk, and about limits.
 
-use strongroom_domain::access::disclosure::wave::{self, STEP_MACHINES, Wave};
+use strongroom_domain::reveals::many::wave::{self, STEP_MACHINES, Wave};
 use strongroom_protocol::proto::RevealWave;
 use strongroom_values::ids::{MachineId, Role};
 

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use strongroom_domain::access::approvals::reveal::Approval;
-use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::audit::journal::{DegradedAsk, JournalEntry, JournalEvent};
-use strongroom_domain::command::{Action, ApprovalAsked, Command, Reply, Reveal};
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::approvals::reveal::Approval;
+use strongroom_domain::callers::denial::{Denial, DenialCause};
+use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::callers::{Operation, must_name_user};
+use strongroom_domain::computers::scope::Members;
+use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::keys::sources::KeySources;
+use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::policy::document::WithoutQuorum;
-use strongroom_domain::policy::{Operation, must_name_user};
-use strongroom_domain::reports::lookup::{self, FoundKeys, Query};
+use strongroom_domain::reveals::journal::{DegradedAsk, JournalEntry, JournalEvent};
+use strongroom_domain::reveals::{ApprovalAsked, Reveal};
+use strongroom_domain::search::find::{FoundKeys, Query};
+use strongroom_domain::{approvals, policy, search};
 use strongroom_protocol::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
@@ -100,7 +101,7 @@ impl Service {
     ) -> Result<CustodyResponse, ServiceError> {
         let members = self.authorize_within(caller, Operation::Custody)?;
         if members.is_limited()
-            && lookup::key(&members.over(&self.node.view()?), request.key_id.parse()?)?.is_none()
+            && keys::key(&members.over(&self.node.view()?), request.key_id.parse()?)?.is_none()
         {
             return Err(ServiceError::not_found("no computer in your groups has a key with this ID")
                 .with_hint("check the ID, or ask somebody whose role covers that computer"));
@@ -198,7 +199,7 @@ impl Service {
         // Before the rows are read, so that they are at least as fresh.
         let freshness = self.fresh(request.consistency).await?;
         if query.user.is_some() || query.seen_by.is_some() {
-            query.domains = lookup::policy(&self.node.view()?).map_err(NodeError::from)?.domains;
+            query.domains = policy::policy(&self.node.view()?).map_err(NodeError::from)?.domains;
         }
         let members = caller.source.members(&self.node.view()?)?;
         let (found, lost_machines) = self.run_query(query, members).await?;
@@ -227,14 +228,14 @@ impl Service {
                 .node
                 .read_briefly(move |node| {
                     let view = node.view()?;
-                    Ok(lookup::find_briefly_at(&view, &brief, now())?.map(|found| with_losses(&view, found)))
+                    Ok(search::find_briefly_at(&view, &brief, now())?.map(|found| with_losses(&view, found)))
                 })
                 .await?
         {
             return Ok(found);
         }
         self.read_state(move |view| {
-            Ok(with_losses(view, lookup::find_at(&members.over(view), &query, now())?))
+            Ok(with_losses(view, search::find_at(&members.over(view), &query, now())?))
         })
         .await
     }
@@ -317,7 +318,7 @@ impl Service {
     async fn needs_approval(&self, asked: &ApprovalAsked, index: u64, began: Instant) -> ServiceError {
         let request = async {
             self.apply_unless_cut_off(index, began).await.ok()?;
-            lookup::approval(&self.node.view().ok()?, asked.approval).ok()?
+            approvals::reveal_request(&self.node.view().ok()?, asked.approval).ok()?
         };
         let waits = error::needs_approval(asked);
         let Some(request) = request.await else { return waits };
@@ -331,7 +332,7 @@ impl Service {
 
     fn with_causes(&self, waits: ServiceError, request: &Approval, is_degraded: bool) -> ServiceError {
         let why = self.node.view().ok().and_then(|view| {
-            let causes = ApprovalCause::of(&view, &lookup::policy(&view).ok()?, request, is_degraded);
+            let causes = ApprovalCause::of(&view, &policy::policy(&view).ok()?, request, is_degraded);
             ApprovalCause::sentence(&ApprovalCause::for_requester(causes))
         });
         let Some(why) = why else { return waits };
@@ -429,7 +430,7 @@ impl Service {
 
     /// Whether the policy demands an approval for every reveal without a quorum.
     fn approves_without_quorum(&self) -> Result<bool, NodeError> {
-        let policy = lookup::policy(&self.node.view()?)?;
+        let policy = policy::policy(&self.node.view()?)?;
         Ok(policy.without_quorum == WithoutQuorum::Approve)
     }
 
@@ -478,7 +479,7 @@ impl Service {
     pub(super) async fn sealed_key(&self, key_id: KeyId) -> Result<Option<SealedKey>, NodeError> {
         let read = move |node: &Consensus| {
             let view = node.view()?;
-            let Some(key) = lookup::key(&view, key_id)? else { return Ok(None) };
+            let Some(key) = keys::key(&view, key_id)? else { return Ok(None) };
             let keyring = node.keyring_in(&view)?;
             Ok(Some(SealedKey { key, keyring }))
         };

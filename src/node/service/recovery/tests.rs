@@ -1,9 +1,11 @@
 //! Reveals through nodes of this process, whose state a test can damage.
 
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::{Command, Escrow};
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::dispatch::Command;
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::{RequestId, Role};
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
@@ -114,7 +116,7 @@ async fn denials_by_role_are_audited_for_recover_and_approval() {
     let running = fixture.serve(1).await;
     let node = &running.node;
     until("the node leads", || node.leader_in_contact() == Some(1)).await;
-    let before = lookup::heads(&node.view().unwrap()).unwrap().audit.sequence;
+    let before = audit::heads(&node.view().unwrap()).unwrap().audit.sequence;
 
     let auditor = fixture.client("auditor", &[1]);
     let error = auditor.recover(DAMAGED, "curious", None).await;

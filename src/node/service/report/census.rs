@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_domain::access::credentials::scope::Members;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::ReportRules;
+use strongroom_domain::computers::scope::Members;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::sources::SecretRecord;
-use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::census::{LineOrder, MachineLine, MachinePortrait, TREND_WEEKS};
 pub use strongroom_domain::reports::kept::KeptCensus;
 use strongroom_domain::reports::kept::{DetailCounts, DetailFilter, Figures, ListPage};
-use strongroom_domain::reports::{Bundle, Condition, MachineFilter, MachineQuery, lookup};
+use strongroom_domain::reports::{Bundle, Condition, MachineFilter, MachineQuery};
 use strongroom_domain::state::StateError;
+use strongroom_domain::{computers, keys, policy};
 use strongroom_store::StoreError;
 use strongroom_store::view::View;
 use strongroom_values::ids::{MachineId, Timestamp};
@@ -112,7 +113,7 @@ impl Service {
     ) -> Result<Option<(FleetPart, BTreeMap<Condition, u64>)>, ServiceError> {
         let members = self.authorize_within(caller, Operation::ReadCompliance)?;
         let (role, node) = (caller.identity.role, self.node.clone());
-        let policy = lookup::policy(&node.view()?)?;
+        let policy = policy::policy(&node.view()?)?;
         let FleetQuery { past, mut filter, details, group, order, after, limit, patience } = request;
         let scope = members.scope().clone().narrowed(&group, &policy)?;
         filter.domains = policy.domains;
@@ -217,7 +218,7 @@ impl Service {
     pub fn shown_at(&self, known: &MachineKeyState) -> Result<Option<Timestamp>, ServiceError> {
         // The keys of a report have no fingerprints.
         let view = self.node.view()?;
-        let secret = lookup::key(&view, known.key.id)?.map(|key| SecretRecord::read(&view, key.fingerprint));
+        let secret = keys::key(&view, known.key.id)?.map(|key| SecretRecord::read(&view, key.fingerprint));
         let secret = secret.transpose()?.filter(|secret| !secret.keys.is_empty());
         Ok(secret.map_or(known.history.disclosed_at, |secret| secret.seen_at))
     }
@@ -326,7 +327,7 @@ pub(in crate::service) fn read_lines(
     let (query, rules) = (MachineQuery::of_all(past, now()), ReportRules::read_for(view, past)?);
     let mut lines = Vec::new();
     for id in machines {
-        let bundle = lookup::machine(view, id)?.map(|machine| Bundle::read(view, machine)).transpose()?;
+        let bundle = computers::machine(view, id)?.map(|machine| Bundle::read(view, machine)).transpose()?;
         let Some(bundle) = bundle.filter(|bundle| members.has_bundle(bundle)) else { continue };
         lines.extend(MachineLine::judge_any(&bundle, &query, &rules));
     }

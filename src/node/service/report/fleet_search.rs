@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use strongroom_domain::policy::{Operation, must_name_user};
+use strongroom_domain::callers::{Operation, must_name_user};
+use strongroom_domain::policy;
 use strongroom_domain::reports::Condition;
-use strongroom_domain::reports::lookup::{self, Query};
-use strongroom_domain::reports::search::list::{ListMatches, all_matches};
-use strongroom_domain::reports::search::term::Term;
+use strongroom_domain::search::find::Query;
+use strongroom_domain::search::list::{ListMatches, all_matches};
+use strongroom_domain::search::term::Term;
 
 use crate::raft::on_own_thread;
 use crate::service::authz::Caller;
@@ -37,7 +38,7 @@ impl Service {
             };
             let view = node.view()?;
             let query =
-                Query { names_asked_only, domains: lookup::policy(&view)?.domains, ..Query::default() };
+                Query { names_asked_only, domains: policy::policy(&view)?.domains, ..Query::default() };
             let mut matches = all_matches(&members.over(&view), &census, &term, &query, now())?;
             matches.machines.retain(|id| in_condition.as_ref().is_none_or(|machines| machines.contains(id)));
             Ok(matches)

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt as _;
-use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::{Bundle, MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::computers;
+use strongroom_domain::reports::{Bundle, MachineQuery, MigrationStage, ReportBuilder, ReportKind};
 use strongroom_protocol::proto::ReportRequest;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_store::view::View;
@@ -57,7 +58,7 @@ impl Service {
                 if rows.len() == request.limit {
                     break;
                 }
-                let Some(machine) = lookup::machine(view, &id)? else { continue };
+                let Some(machine) = computers::machine(view, &id)? else { continue };
                 let bundle = Bundle::read(view, machine)?;
                 if members.has_bundle(&bundle) {
                     rows.extend(report.add(&bundle).into_iter().map(cells).filter(is_wanted));

@@ -20,14 +20,14 @@ pub(super) mod upkeep;
 
 use std::sync::Arc;
 
-use crate::disk::machines::MachineSink;
-use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::access::names::find_by_name;
-use strongroom_domain::audit::query::{Filter, Window};
+use strongroom_domain::callers::{Operation, must_name_user};
 use strongroom_domain::compliance::ReportRules;
-use strongroom_domain::policy::{Operation, must_name_user};
-use strongroom_domain::reports::{Bundle, Cell, Column, MachineQuery, ReportBuilder, ReportKind, lookup};
+use strongroom_domain::computers::names::find_by_name;
+use strongroom_domain::computers::scope::Members;
+use strongroom_domain::reports::{Bundle, Cell, Column, MachineQuery, ReportBuilder, ReportKind};
 use strongroom_domain::state::StateError;
+use strongroom_domain::trail::query::{Filter, Window};
+use strongroom_domain::{audit, computers, policy};
 use strongroom_protocol::proto::{
     Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow,
 };
@@ -44,6 +44,7 @@ use super::authz::Caller;
 use super::error::unknown_machine;
 use super::serving::{ResponseStream, Serving, spawn};
 use super::{Service, ServiceError, now, wire};
+use crate::disk::machines::MachineSink;
 
 /// Batches of rows that are prepared before the client asks for them.
 const BATCHES_AHEAD: usize = 2;
@@ -98,7 +99,7 @@ impl Service {
             _ => Operation::ReadCompliance,
         };
         let members = self.authorize_within(caller, operation)?;
-        let policy = lookup::policy(&self.node.view()?)?;
+        let policy = policy::policy(&self.node.view()?)?;
         let group = request.filter.as_ref().map_or("", |filter| &filter.group);
         let mut query = ReportQuery::read(kind, names_users(caller.identity.role), members, &request)?;
         match query.machines.past().filter(|_| !group.is_empty()) {
@@ -134,11 +135,11 @@ impl Service {
             (ReportKind::RecoveryAudit, _) => {
                 let filter = Filter { since: query.recovery.since, ..Filter::default() };
                 let read = move |view: &View| {
-                    let head = lookup::heads(view)?.audit.sequence;
+                    let head = audit::heads(view)?.audit.sequence;
                     // Only the beginning of the trail can be found by time. A record carries the time at
                     // which it was written, which may be long after the reveal it tells of.
                     let window = Window { after: 0, to: head }.within(view, &filter)?;
-                    let expired_until = lookup::audit_expiry(view)?.reaches_into(filter.since);
+                    let expired_until = audit::audit_expiry(view)?.reaches_into(filter.since);
                     Ok(ReportSource::of_view(SourceData::AuditTrail(window, expired_until), view, None)?)
                 };
                 Ok(self.read_state(read).await?)
@@ -187,7 +188,7 @@ impl Service {
             let Some(id) = find_by_name(&members.over(view), &id)?.into_iter().next() else {
                 return Ok(None);
             };
-            let Some(machine) = lookup::machine(view, &id)? else { return Ok(None) };
+            let Some(machine) = computers::machine(view, &id)? else { return Ok(None) };
             let bundle = Box::new(Bundle::read(view, machine)?);
             Ok(Some(ReportSource::of_view(SourceData::Machine(bundle), view, past)?))
         };

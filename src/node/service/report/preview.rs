@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::access::Computer;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::mode::{AgentMode, ModeSubject};
-use strongroom_domain::compliance::{CompliancePolicy, Exemption};
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::machines::reported::ComplianceRecord;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::compliance::{self, CompliancePolicy};
+use strongroom_domain::computers::exemption::Exemption;
+use strongroom_domain::computers::reported::ComplianceRecord;
+use strongroom_domain::computers::{self, Computer, MachineRecord};
+use strongroom_domain::policy;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::{PatternSet, PatternTargets, is_of_people};
+use strongroom_domain::reports::MachineQuery;
 use strongroom_domain::reports::census::MachineLine;
-use strongroom_domain::reports::{MachineQuery, lookup};
 use strongroom_domain::state::RowsExt as _;
 use strongroom_store::view::View;
 use strongroom_values::ids::MachineId;
@@ -124,7 +125,7 @@ impl Service {
         request: CompliancePolicy,
     ) -> Result<PolicyEffects, ServiceError> {
         self.authorize(caller, Operation::SetCompliancePolicy)?;
-        let reveals = lookup::policy(&self.node.view()?)?;
+        let reveals = policy::policy(&self.node.view()?)?;
         request.check_members(&reveals)?;
         let request = request.with_members(&reveals);
         let (slot, reports) = (self.streams.reports.take()?, &self.node.maintenance.reports);
@@ -182,12 +183,12 @@ impl Service {
         &self,
         new: Policy,
     ) -> Result<PolicyEffects, ServiceError> {
-        let old = lookup::policy(&self.node.view()?)?;
+        let old = policy::policy(&self.node.view()?)?;
         let (mut effects, mut after) = (PolicyEffects::default(), None::<Vec<u8>>);
         if (&old.approval, &old.groups) == (&new.approval, &new.groups) {
             return Ok(effects);
         }
-        let compliance = lookup::compliance_policy(&self.node.view()?)?;
+        let compliance = compliance::compliance_policy(&self.node.view()?)?;
         compliance.check_members(&new)?;
         let compliance = [compliance.clone(), compliance.with_members(&new)];
         let _slot = self.streams.reports.take()?;
@@ -221,7 +222,7 @@ impl Service {
                     if is_in_use && !(compliance[0].groups.is_empty() && added.is_empty()) {
                         let (id, subject) = (&machine.id, ModeSubject::read(view, &machine.id, &machine.id)?);
                         let (record, exemption) =
-                            (lookup::compliance(view, id)?, lookup::exemption(view, id)?);
+                            (computers::compliance(view, id)?, computers::exemption(view, id)?);
                         let reported = (record.as_ref(), exemption.as_ref());
                         effects.count_settings(compliance.each_ref(), (id, &subject), reported);
                         for (group, _) in

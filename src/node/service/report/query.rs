@@ -1,6 +1,6 @@
 //! The parameters of a report, checked.
 
-use strongroom_domain::access::credentials::scope::Members;
+use strongroom_domain::computers::scope::Members;
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::{MachineFilter, MachineQuery, RecoveryFilter, ReportKind, query};
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};

@@ -4,9 +4,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use serde::Serialize;
-use strongroom_domain::access::credentials::scope::Members;
-use strongroom_domain::audit::query::{Filter, Window};
-use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder, ReportKind, lookup};
+use strongroom_domain::computers::scope::Members;
+use strongroom_domain::keys;
+use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder, ReportKind};
+use strongroom_domain::trail::query::{Filter, Window};
 use strongroom_lists::csv::csv_line;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
@@ -231,7 +232,7 @@ impl ReportSender {
                 if !request.passes(&view, filter).map_err(NodeError::State)? {
                     continue;
                 }
-                let key = lookup::key(&view, request.key_id).map_err(NodeError::State)?;
+                let key = keys::key(&view, request.key_id).map_err(NodeError::State)?;
                 // As of the report's own index: this view may be newer.
                 let key = key.filter(|key| key.position.index <= index);
                 rows.push(request.row(key.map(|key| key.kind)));

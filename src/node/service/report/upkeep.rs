@@ -7,15 +7,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use strongroom_domain::cluster;
 use strongroom_domain::reports::kept::{CensusKeeper, KeptCensus, STEP_MACHINES};
-use strongroom_domain::reports::lookup;
+use strongroom_duties::Next;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::{ClusterId, Timestamp};
 use tokio::time::Instant;
 
 use crate::raft::{Consensus, Node, NodeError, on_own_thread};
 use crate::service::{Service, now};
-use strongroom_duties::Next;
 
 /// How often the census follows the changes. A visitor does that too, and should find little left to do.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
@@ -272,7 +272,7 @@ fn rest_after(work: Duration) -> Duration {
 }
 
 fn cluster_of(node: &Consensus) -> Result<ClusterId, NodeError> {
-    Ok(lookup::cluster(&node.view()?)?.ok_or(NodeError::NoCluster)?.id)
+    Ok(cluster::cluster(&node.view()?)?.ok_or(NodeError::NoCluster)?.id)
 }
 
 #[cfg(test)]

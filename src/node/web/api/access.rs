@@ -1,7 +1,7 @@
 //! The users and devices of machines, and the names of people.
 
 use serde::Deserialize;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{
     ChangeMachineRequest, ListLapsedRequest, ListLapsedResponse, ListUnassignedRequest,
     ListUnassignedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ResumeTiesRequest,

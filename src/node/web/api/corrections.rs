@@ -1,7 +1,7 @@
 //! Corrections of keys, the machines that have left, and erasing a person.
 
 use serde::Deserialize;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ListDeparturesRequest, ListDeparturesResponse,
     MachineFacts,

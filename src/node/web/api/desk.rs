@@ -2,9 +2,10 @@
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::policy::{Operation, ticket};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::policy::{self, ticket};
+use strongroom_domain::reveals::tallies;
 use strongroom_protocol::proto::json::{JournalReport, RevealDetails};
 use strongroom_protocol::proto::{
     Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest, SearchRequest,
@@ -46,11 +47,13 @@ pub(super) async fn me(call: ApiCall) -> ApiResult {
     let members = call.service().authorize_within(&caller, Operation::Find)?;
     call.service().catch_up().await;
     let view = call.service().node.view()?;
-    let reasons = lookup::policy(&view)?.reasons;
+    let reasons = policy::policy(&view)?.reasons;
     Ok(json_response(&CallerAnswer {
         identities: call.account.identities().map(ToString::to_string).collect(),
         groups: members.scope().groups().map(str::to_owned).collect(),
-        shown_today: lookup::reveals(&view, Some(caller.identity.person()))?.slots.within(DAY_MS, now()),
+        shown_today: tallies::reveal_tally(&view, Some(caller.identity.person()))?
+            .slots
+            .within(DAY_MS, now()),
         own_reason_min_chars: reasons.free_text.then_some(reasons.min_chars),
         reasons: reasons.listed,
     }))

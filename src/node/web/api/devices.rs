@@ -3,7 +3,7 @@
 use axum::extract::{Request, State};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, EnrolRequest, EscrowRequest, ListRefusalsRequest,
     ListRefusalsResponse, MachineRequirements, PutComplianceRequest, RotationRequest, RotationResponse,

@@ -2,7 +2,7 @@
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::reports::ReportKind;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::escrow_many_answer::Answer;

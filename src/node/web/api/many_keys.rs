@@ -1,7 +1,8 @@
 //! The keys of many machines, after one approval.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::policy::{Operation, ticket};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::policy::ticket;
 use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, Freshness, LeftOutKey, RevealManyRequest, RevealWave, RevealedKey,
 };

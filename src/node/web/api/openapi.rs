@@ -19,7 +19,7 @@ const ERRORS: [(&str, &str); 8] = [
         "No quorum answered, or this node does not serve. The request may still take effect; repeating it is safe.",
     ),
 ];
-const REPORT_SCHEMA: &str = include_str!("../../../domain/machines/reported/report.schema.json");
+const REPORT_SCHEMA: &str = include_str!("../../../domain/computers/reported/report.schema.json");
 
 pub(super) fn complete(derived: &OpenApi) -> Value {
     let mut document = json!(derived);

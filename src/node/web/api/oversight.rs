@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::ListExemptionsResponse;
 use strongroom_values::ids::Invalid;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};

@@ -1,7 +1,7 @@
 //! The receivers of notifications.
 
 use futures_util::TryStreamExt as _;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{
     ForgetReceiverRequest, ForgottenReceiver, ReceiverTests, TestReceiversRequest,
 };

@@ -2,15 +2,15 @@
 //!
 //! A person gets the identities that certificates would give: the account name at the desk, and domain and name
 //! as an end user. So limits and the rule of two persons hold across both ways in, and the
-//! [names of the person](strongroom_domain::access::people) decide which users of machines they are.
+//! [names of the person](strongroom_domain::people::person) decide which users of machines they are.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 use strongroom_config::{GROUP_PLACEHOLDER, OidcSettings};
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::Subject;
-use strongroom_domain::access::people::STATED_NAMES_MAX;
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::callers::source::Subject;
+use strongroom_domain::people::person::STATED_NAMES_MAX;
 use strongroom_values::ids::{ClusterName, Identity, Invalid, Role, UserName, with_domain_before};
 use strongroom_values::typed::{composed, lower};
 

@@ -1,6 +1,6 @@
 //! The users and devices of a computer, and the names of a person.
 
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{
     ChangeKeyRequest, ChangeMachineRequest, ListUnassignedRequest, ListUnassignedResponse, MachineFacts,
     PersonFacts, ReleasePersonRequest, ResumeTiesRequest, ShowMachineRequest, ShowPersonRequest,

@@ -1,7 +1,7 @@
 //! The nodes, and what to do about each warning.
 
 use serde::Serialize;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{BackupStatus, NodeStatus, StatusRequest};
 use utoipa::ToSchema;
 

@@ -1,6 +1,6 @@
 //! Two-person control: its queue and its switch, and the block on a person who was refused too often.
 
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{
     LiftBlockRequest, ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest, ShowRequestRequest,
     ShowRequestResponse, TwoPersonControl,

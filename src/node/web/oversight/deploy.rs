@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use axum::response::Response;
 use futures_util::stream::{StreamExt as _, iter, try_unfold};
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::tls::pem;
 use strongroom_util::task::spawn_blocking;
 

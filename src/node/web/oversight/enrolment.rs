@@ -1,7 +1,7 @@
 //! Enrolment keys, and the devices that were refused.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{
     CreateEnrolmentKeyRequest, EnrolmentKeyFacts, ListEnrolmentKeysRequest, ListRefusalsRequest,
     ListRefusalsResponse, RevokeEnrolmentRequest,

@@ -1,7 +1,7 @@
 //! The signed report for a period.
 
 use futures_util::TryStreamExt as _;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::EvidenceRequest;
 use strongroom_values::tally::DAY_MS;
 

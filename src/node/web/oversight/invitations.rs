@@ -1,6 +1,6 @@
 //! The people who have a profile, and the invitations.
 
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{
     AccessList, ApproveInvitationRequest, Invitation, InvitationToken, InviteRequest, ListAccessRequest,
     RevokeAccessRequest, WithdrawInvitationRequest,

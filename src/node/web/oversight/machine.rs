@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 
 use futures_util::future::join_all;
 use serde::Serialize;
-use strongroom_domain::access::MachineAccess;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::mode::ModeDecision;
+use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::reported::VolumeState;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::machines::reported::VolumeState;
-use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::reports::census::{MachineLine, MachinePortrait};
 use strongroom_protocol::proto::{AgentFacts, CustodyRequest};

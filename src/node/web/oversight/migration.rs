@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::reports::{LIST_SEPARATOR, MigrationStage, ReportKind};
 
 use super::{Overseer, UtcTime};

@@ -19,7 +19,7 @@ pub mod rules;
 pub mod words;
 
 use serde::{Serialize, Serializer};
-use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::callers::{Operation, allows};
 use strongroom_values::ids::{Invalid, Role, Timestamp};
 use strongroom_values::tally::DAY_MS;
 use utoipa::ToSchema;

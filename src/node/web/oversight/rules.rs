@@ -4,8 +4,8 @@ use axum::response::Response;
 use futures_util::stream::{StreamExt as _, try_unfold};
 use serde::Serialize;
 use serde_json::Value;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::CompliancePolicy;
-use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_protocol::proto::{
     DecideExemptionRequest, Exemption, ListExemptionsRequest, ListExemptionsResponse,

@@ -3,9 +3,10 @@
 use std::fmt::Display;
 use std::sync::LazyLock;
 
-use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::compliance::{ExemptionRuling, Reason};
-use strongroom_domain::machines::reported::DeviceError;
+use strongroom_domain::compliance::Reason;
+use strongroom_domain::computers::exemption::ExemptionRuling;
+use strongroom_domain::computers::reported::DeviceError;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::Identity;
 use strongroom_values::key_state::KeyState;
 use strongroom_values::words::ReasonKind;
@@ -200,11 +201,11 @@ pub fn capitalised(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::access::people::NameSource;
-    use strongroom_domain::access::records::assignments::EndCause;
-    use strongroom_domain::access::records::devices::TrustLevel;
-    use strongroom_domain::compliance::agent::{HardwareTest, SecureBootBinding};
-    use strongroom_domain::machines::reported::Code;
+    use strongroom_domain::callers::reason::EndCause;
+    use strongroom_domain::computers::devices::TrustLevel;
+    use strongroom_domain::computers::reported::Code;
+    use strongroom_domain::computers::reported::agent::{HardwareTest, SecureBootBinding};
+    use strongroom_domain::people::person::NameSource;
     use strongroom_domain::reports::census::{BY_URGENCY, UNPROTECTED};
     use strongroom_values::requirements::MayChange;
     use strongroom_values::secrets::SecretKind;

@@ -3,11 +3,11 @@
 
 use askama::Template;
 use axum::response::Response;
-use strongroom_domain::access::approvals::briefing::Claim;
-use strongroom_domain::access::approvals::need::Need;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::audit::key_requests::{ApprovalSteps, KeyRequest, RequestState};
-use strongroom_domain::command::Reveal;
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::computers::need::Need;
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::briefing::Claim;
+use strongroom_domain::trail::key_requests::{ApprovalSteps, KeyRequest, RequestState};
 use strongroom_protocol::proto::{DecideApprovalRequest, ListApprovalsRequest};
 use strongroom_values::ids::{Identity, Role};
 

@@ -3,14 +3,15 @@
 //! A form is sent to its own address. It comes back with its problems, or the key does.
 
 use askama::Template;
-use strongroom_domain::access::people::UserNames;
-use strongroom_domain::apply::check_reason;
-use strongroom_domain::audit::key_requests::KeyRequest;
-use strongroom_domain::command::Reveal;
+use strongroom_domain::callers::must_name_user;
+use strongroom_domain::computers;
+use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Reasons;
-use strongroom_domain::policy::{must_name_user, ticket};
-use strongroom_domain::reports::lookup;
-use strongroom_domain::reports::search::term::is_recovery_key;
+use strongroom_domain::policy::reason::check_reason;
+use strongroom_domain::policy::{self, ticket};
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::search::term::is_recovery_key;
+use strongroom_domain::trail::key_requests::KeyRequest;
 use strongroom_protocol::proto::{FindRequest, Key};
 use strongroom_values::ids::{Identity, KeyId, Role, UserName};
 use strongroom_values::secrets::check_is_none;
@@ -85,7 +86,7 @@ async fn named_user(v: &PageRequest, desk: &Identity) -> Result<Option<UserName>
         return Ok(name.parse().ok());
     }
     let people = v.service().read_state(move |view| {
-        let (domains, policy) = (lookup::user_domains(view, DOMAINS_MAX + 1)?, lookup::policy(view)?);
+        let (domains, policy) = (computers::user_domains(view, DOMAINS_MAX + 1)?, policy::policy(view)?);
         let mut people: Vec<UserName> = Vec::new();
         let tried = domains.iter().filter(|_| domains.len() <= DOMAINS_MAX);
         for user in tried.filter_map(|domain| UserName::typed(&name, Some(domain.as_str())).ok()) {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use askama::{DynTemplate, Template};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
-use strongroom_domain::access::records::reason::{Problem, Reason};
+use strongroom_domain::callers::reason::{Problem, Reason};
 use strongroom_domain::keys::prefix::KEY_ID_PREFIX_MIN_DIGITS;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::{compliance, computers};
 use strongroom_protocol::metadata::TraceId;
 use strongroom_values::ids::{Identity, Role, Timestamp};
 use uuid::Uuid;
@@ -124,7 +124,7 @@ impl PageRequest {
 
     /// The name that the compliance policy gives the organisation.
     pub fn organisation(&self) -> Option<Text> {
-        let name = lookup::compliance_policy(&self.service().node.view().ok()?).ok()?.organisation;
+        let name = compliance::compliance_policy(&self.service().node.view().ok()?).ok()?.organisation;
         (!name.is_empty()).then(|| Text::quote(name))
     }
 
@@ -136,7 +136,8 @@ impl PageRequest {
     /// A computer as its user knows it. The id of a Mac is its serial number, so its name comes first.
     pub fn known_as(&self, machine: &str) -> String {
         let name = || {
-            let access = lookup::access(&self.service().node.view().ok()?, &machine.parse().ok()?).ok()??;
+            let access =
+                computers::access(&self.service().node.view().ok()?, &machine.parse().ok()?).ok()??;
             let is_serial = access.serial.is_none_or(|serial| serial.as_str().eq_ignore_ascii_case(machine));
             let is_former = |name: &str| access.former_ids.iter().any(|id| id.as_str() == name);
             access.names.last().filter(|name| is_serial && !is_former(name)).cloned()

@@ -1,6 +1,6 @@
 //! The language switch: a link that sets a cookie and leads back.
 
-use strongroom_domain::reports::search::term::is_recovery_key;
+use strongroom_domain::search::term::is_recovery_key;
 
 use super::page_request::PageRequest;
 use super::session::with_lasting_cookie;

@@ -1,14 +1,15 @@
-//! The search: one field that takes whatever the caller says. [`strongroom_domain::reports::search`] has the rules.
+//! The search: one field that takes whatever the caller says. [`strongroom_domain::search`] has the rules.
 
 use std::collections::BTreeSet;
 
 use askama::Template;
-use strongroom_domain::access::matching::SplitRecord;
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::policy::{Operation, must_name_user};
-use strongroom_domain::reports::search::FoundBy;
-use strongroom_domain::reports::search::summary::NoKey;
-use strongroom_domain::reports::search::term::{Shape, TERM_MAX_CHARS, Term, fold, is_recovery_key};
+use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::callers::{Operation, must_name_user};
+use strongroom_domain::naming::split_records::SplitRecord;
+use strongroom_domain::reports::kept::needle::fold;
+use strongroom_domain::search::FoundBy;
+use strongroom_domain::search::summary::NoKey;
+use strongroom_domain::search::term::{Shape, TERM_MAX_CHARS, Term, is_recovery_key};
 use strongroom_protocol::proto::{FindRequest, FindResponse, FoundMachine, Key, SearchRequest};
 use strongroom_values::ids::{Identity, MachineId, Timestamp};
 use strongroom_values::order::Order as _;

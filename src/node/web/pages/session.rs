@@ -3,7 +3,7 @@
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use strongroom_config::WebSettings;
-use strongroom_domain::access::credentials::source::SignInWay;
+use strongroom_domain::people::sessions::SignInWay;
 use strongroom_protocol::tls::PathSerials;
 use strongroom_values::ids::Timestamp;
 use uuid::Uuid;

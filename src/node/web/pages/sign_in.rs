@@ -2,9 +2,9 @@
 
 use askama::Template;
 use strongroom_directory::Member;
-use strongroom_domain::access::credentials::source::Subject;
-use strongroom_domain::access::people::Person;
-use strongroom_domain::access::people::leavers::Disabled;
+use strongroom_domain::callers::source::Subject;
+use strongroom_domain::people::Person;
+use strongroom_domain::people::leavers::Disabled;
 use strongroom_protocol::tls::PathSerials;
 use strongroom_values::ids::{Role, Timestamp};
 

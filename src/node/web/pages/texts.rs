@@ -176,6 +176,8 @@ mod tests {
     use std::collections::BTreeSet;
     use std::fs;
 
+    use strongroom_domain::callers::reason;
+
     use super::*;
 
     fn texts() -> BTreeMap<String, &'static toml::Value> {
@@ -254,7 +256,7 @@ mod tests {
     #[test]
     fn every_reason_has_words_of_its_own() {
         let mut seen = BTreeSet::new();
-        for reason in strongroom_domain::access::records::reason::Reason::all() {
+        for reason in reason::Reason::all() {
             let words = Language::ENGLISH.find("key_reason", reason.code());
             assert!(words.is_some_and(|words| seen.insert(words)), "{reason}");
         }

@@ -2,16 +2,14 @@
 //!
 //! Those releases stored when a user was last seen, but not which source named the user. The source is inferred.
 
-use strongroom_values::ids::{Identity, Role, Timestamp};
-
-use strongroom_domain::access::credentials::enrolment::devices_of;
-use strongroom_domain::access::records::drives::{SystemVolume, system_volume_of};
-use strongroom_domain::access::records::machine_access::MachineAccess;
 use strongroom_domain::cluster;
+use strongroom_domain::computers::devices::enrolled::devices_of;
+use strongroom_domain::computers::devices::system_volume::{SystemVolume, system_volume_of};
+use strongroom_domain::computers::{self, MachineAccess, MachineRecord};
 use strongroom_domain::keys::rotation::keys_of;
 use strongroom_domain::keys::sources::UNRECORDED;
-use strongroom_domain::machines::{MachineRecord, lookup};
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_values::ids::{Identity, Role, Timestamp};
 
 use crate::old::access::{Evidence, OldAssignment, OldSource};
 
@@ -24,8 +22,8 @@ pub(super) fn convert(
     access: &mut MachineAccess,
 ) -> Result<Evidence, StateError> {
     let mut evidence = Evidence::default();
-    let reported = lookup::compliance(rows, &machine.id)?;
-    if let Some(imported) = lookup::inventory(rows, &machine.id)? {
+    let reported = computers::compliance(rows, &machine.id)?;
+    if let Some(imported) = computers::inventory(rows, &machine.id)? {
         access.note_name(&imported.description.name);
     }
     if let Some(record) = &reported {
@@ -39,9 +37,9 @@ pub(super) fn convert(
     if machine.users.is_empty() {
         return Ok(evidence);
     }
-    let (keys, contact) = (keys_of(rows, machine)?, lookup::last_contact(rows, &machine.id)?);
+    let (keys, contact) = (keys_of(rows, machine)?, computers::last_contact(rows, &machine.id)?);
     let enrolled = devices_of(rows, &machine.id)?.into_iter().find(|device| !device.is_revoked);
-    if let Some((device, cluster)) = enrolled.as_ref().zip(cluster::lookup::cluster(rows)?) {
+    if let Some((device, cluster)) = enrolled.as_ref().zip(cluster::cluster(rows)?) {
         let identity =
             Identity { cluster: cluster.name, role: Role::Agent, name: device.machine.to_string() };
         let (known, _) = access.first_call(rows, (device.id(), &identity), &keys, device.enrolled_at)?;

@@ -1,12 +1,11 @@
 //! Infers the installations of a computer, which levels up to 12 did not store. A device whose keys were withheld, or that was
 //! not authoritative, counts as a later installation.
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::credentials::enrolment::devices_of;
-use strongroom_domain::access::records::assignments::AssignedBy;
-use strongroom_domain::access::records::usage::{Installation, host_of};
-use strongroom_domain::machines::lookup;
+use strongroom_domain::computers::devices::enrolled::devices_of;
+use strongroom_domain::computers::usage::{Installation, host_of};
+use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::ties::assignments::AssignedBy;
 use strongroom_values::ids::{DeviceId, EnrolmentKeyId, Timestamp};
 
 pub(super) fn infer_installations(
@@ -24,7 +23,7 @@ pub(super) fn infer_installations(
     if let Some((Some(id), _)) = computer.reporter
         && computer.device(id).is_some()
         && computer.is_authoritative(Some(id))
-        && let Some(record) = lookup::compliance(rows, &computer.machine)?
+        && let Some(record) = computers::compliance(rows, &computer.machine)?
     {
         computer.usage.entry(Some(id)).name = host_of(&record.report.name);
     }

@@ -13,19 +13,18 @@ mod level_12;
 mod ties;
 mod users;
 
-use strongroom_domain::access::in_use;
-use strongroom_domain::access::records::assignments::Assignments;
-use strongroom_domain::access::records::life::RetiredBy;
-use strongroom_domain::access::ties::account::{Account, VISIT_DAYS};
-use strongroom_domain::access::{Computer, lookup};
-use strongroom_domain::apply::unchecked::store_computer;
-use strongroom_domain::compliance::agent_record::AgentRecord;
+use strongroom_domain::computers::devices::agent_record::AgentRecord;
+use strongroom_domain::computers::keys::in_use;
+use strongroom_domain::computers::life::RetiredBy;
+use strongroom_domain::computers::{self, Computer, MachineRecord};
+use strongroom_domain::dispatch::unchecked::store_computer;
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
 use strongroom_domain::keys::sources::KeySources;
-use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::{Row as _, RowsExt as _, State, StateError};
+use strongroom_domain::ties::account::{Account, VISIT_DAYS};
+use strongroom_domain::ties::assignments::Assignments;
 use strongroom_values::ids::{LogPosition, Timestamp, UserName};
 use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
@@ -57,7 +56,7 @@ impl Upgrade {
     pub fn convert_computers(&self, state: &mut dyn State) -> Result<Converted, StateError> {
         // No sign-in of a technician makes a tie, so all visits must be known first.
         each_machine(state, |state, machine| self.note_visits(state, machine))?;
-        let lapse_ms = u64::from(policy::lookup::policy(state)?.users.lapse_days()) * DAY_MS;
+        let lapse_ms = u64::from(policy::policy(state)?.users.lapse_days()) * DAY_MS;
         let mut converted = Converted::default();
         each_machine(state, |state, machine| {
             let assignments = self.convert(state, machine, lapse_ms)?;
@@ -91,7 +90,9 @@ impl Upgrade {
                 Evidence::delete(state, &row_key);
                 evidence
             }
-            None if machine.first_seen <= self.raised_at && lookup::access(state, &machine.id)?.is_none() => {
+            None if machine.first_seen <= self.raised_at
+                && computers::access(state, &machine.id)?.is_none() =>
+            {
                 level_11::convert(state, machine, &mut computer)?
             }
             None => Evidence::default(),

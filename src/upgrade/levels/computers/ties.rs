@@ -3,22 +3,23 @@
 //! The old rules are gone, and nobody may get a key that they refused. So whatever one of them could have objected to
 //! prevents the tie. That costs an officer's confirmation, or three days of sign-ins.
 
-use strongroom_domain::access::Computer;
-use strongroom_domain::access::records::assignments::{
-    AssignedBy, Assignment, Assignments, End, EndCause, Imports, TIES_MAX, Tie,
-};
-use strongroom_domain::access::records::devices::TrustLevel;
-use strongroom_domain::access::records::key_past::KeyPast;
-use strongroom_domain::access::records::listings::{Link, Listing};
-use strongroom_domain::access::records::machine_access::{OBJECT_KEYS_MAX, ObjectKey};
-use strongroom_domain::access::records::undos::lost_undo;
-use strongroom_domain::access::ties::SIGN_IN_DAYS;
-use strongroom_domain::access::ties::drives::DriveKey;
+use strongroom_domain::callers::reason::EndCause;
+use strongroom_domain::computers::devices::TrustLevel;
+use strongroom_domain::computers::listings::{Link, Listing};
+use strongroom_domain::computers::row::{OBJECT_KEYS_MAX, ObjectKey};
+use strongroom_domain::computers::{self, Computer};
+use strongroom_domain::import_log::ImportLog;
+use strongroom_domain::import_log::undos::lost_undo;
+use strongroom_domain::keys::past::KeyPast;
 use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::keys::sources::{ImportLog, KeySources, UNRECORDED};
+use strongroom_domain::keys::sources::{KeySources, UNRECORDED};
 use strongroom_domain::keys::{self, KeyRecord};
-use strongroom_domain::machines::lookup;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::ties::SIGN_IN_DAYS;
+use strongroom_domain::ties::assignments::{
+    AssignedBy, Assignment, Assignments, End, Imports, TIES_MAX, Tie,
+};
+use strongroom_domain::ties::drives::DriveKey;
 use strongroom_values::ids::{DeviceId, KeyId, Timestamp, UserName};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::secrets::SecretKind;
@@ -206,7 +207,7 @@ impl Records<'_> {
             return Ok(computer.senders(key.id).any(|sender| sender.device == device)
                 && (computer.is_authoritative(device) || !installation.learnt.contains(&key.id)));
         }
-        let report = lookup::compliance(self.rows, &computer.machine)?;
+        let report = computers::compliance(self.rows, &computer.machine)?;
         Ok(report.is_some_and(|record| record.report.volumes.iter().any(|volume| volume.lists(key.id)))
             && computer.devices.is_empty()
             && !computer.withheld.contains(&key.id)
@@ -293,7 +294,7 @@ impl Records<'_> {
             && KeyPast::of(self.rows, key.id)?.joined.is_none();
         let is_in_place =
             sources.refiled_at == 0 && !computer.withheld.contains(&key.id) && !self.awaits_undo(key)?;
-        let made_at = keys::lookup::origin(self.rows, key.id)?.map(|origin| origin.made_at);
+        let made_at = keys::origin(self.rows, key.id)?.map(|origin| origin.made_at);
         Ok((is_named && is_only_word && is_of_table && is_in_place).then(|| Tie {
             confirmed_at: made_at.unwrap_or_default(),
             imports: Imports(vec![import]),

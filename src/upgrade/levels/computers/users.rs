@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::access::records::assignments::{AssignedBy, Assignment};
-use strongroom_domain::access::ties::SIGN_IN_DAYS;
-use strongroom_domain::access::ties::account::Account;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::ties::SIGN_IN_DAYS;
+use strongroom_domain::ties::account::Account;
+use strongroom_domain::ties::assignments::{AssignedBy, Assignment};
 use strongroom_values::ids::{Timestamp, UserName};
 use strongroom_values::limits::USERS_MAX;
 use strongroom_values::tally::DAY_MS;

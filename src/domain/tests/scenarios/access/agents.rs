@@ -1,17 +1,20 @@
 //! What agents say of their own work, and the recoveries that may be their fault.
 
-use strongroom_domain::audit::journal::JournalEntry;
-use strongroom_domain::audit::journal::degraded::{PendingEntries, Situation, judge_reveal};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::{Action, Command, Contact};
-use strongroom_domain::compliance::agent::AgentReport;
-use strongroom_domain::compliance::agent_record::AgentRecord;
-use strongroom_domain::compliance::agent_record::RecoveryCause::{self, AfterChange, TwiceInAWeek};
-use strongroom_domain::machines::reported::DeviceError;
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::compliance::upload::Contact;
+use strongroom_domain::computers::devices::agent_record::RecoveryCause::{AfterChange, TwiceInAWeek};
+use strongroom_domain::computers::devices::agent_record::{AgentRecord, RecoveryCause};
+use strongroom_domain::computers::reported::DeviceError;
+use strongroom_domain::computers::reported::agent::AgentReport;
+use strongroom_domain::dispatch::{Action, Command};
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
+use strongroom_domain::reveals::journal::JournalEntry;
+use strongroom_domain::reveals::journal::degraded::{PendingEntries, Situation, judge_reveal};
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::testing::SameBytes;
+use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::{computers, corrections};
 use strongroom_values::ids::{JournalPlace, LogPosition};
 use strongroom_values::tally::HOUR_MS;
 
@@ -61,7 +64,7 @@ impl Fleet {
     /// Whether PC-1 has this finding.
     fn is_found(&self, finding: &str) -> bool {
         let state = &self.replica.state;
-        let bundle = Bundle::read(state, lookup::machine(state, &id("PC-1")).unwrap().unwrap()).unwrap();
+        let bundle = Bundle::read(state, computers::machine(state, &id("PC-1")).unwrap().unwrap()).unwrap();
         let line = MachineLine::judge(&bundle, &MachineQuery::of_all(None, self.now), &Default::default());
         line.unwrap().kinds.contains(&finding.parse().unwrap())
     }
@@ -112,8 +115,7 @@ fn a_change_is_audited_once_and_a_flood_of_them_once_in_ten_minutes() {
     assert_eq!(audited(&fleet), 2);
 
     fleet.import_users("PC-9", &[]);
-    let join =
-        strongroom_domain::command::correction::Correction::Merge { machine: id("PC-1"), into: id("PC-9") };
+    let join = corrections::Correction::Merge { machine: id("PC-1"), into: id("PC-9") };
     fleet.correct(join);
     assert!(fleet.agent("PC-9").is_some());
     assert_eq!(audited(&fleet), 2);
@@ -236,7 +238,7 @@ fn every_error_of_the_newest_report_counts_for_the_findings() {
     let contact = Contact { machine: id("PC-1"), at: Timestamp(fleet.now.0 + 1_000), digest: older.digest() };
     fleet.run(&pc, Action::NoteContact(vec![contact]));
     assert_eq!(found(&fleet), [true; 2], "a late retry and a confirmation change nothing");
-    assert_eq!(lookup::compliance_changes(&fleet.replica.state, &id("PC-1")).unwrap().len(), 1);
+    assert_eq!(computers::compliance_changes(&fleet.replica.state, &id("PC-1")).unwrap().len(), 1);
 
     fleet.report(&pc, &[ADA], &[1]);
     assert_eq!(found(&fleet), [false; 2], "an older agent or a script has taken over");

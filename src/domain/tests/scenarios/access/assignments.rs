@@ -1,6 +1,7 @@
 //! How assignments begin and end.
 
 use strongroom_domain::testing::plain;
+use strongroom_domain::{audit, computers};
 
 use super::*;
 
@@ -155,7 +156,7 @@ fn a_removal_asks_for_a_rotation_and_holds_while_the_sources_repeat_themselves()
     fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
     assert_eq!(fleet.state_of(1), KeyState::Disclosed);
     assert!(
-        lookup::machine(&fleet.replica.state, &id("PC-1")).unwrap().unwrap().rotation_owed_since.is_some()
+        computers::machine(&fleet.replica.state, &id("PC-1")).unwrap().unwrap().rotation_owed_since.is_some()
     );
     fleet.wait(1);
     fleet.rotate(&laptop, 2);
@@ -179,7 +180,7 @@ fn only_an_officer_changes_assignments_and_a_retry_leaves_one_record() {
     for role in [Role::Agent, Role::HelpdeskAdvanced, Role::Importer, Role::Operator] {
         assert!(matches!(fleet.try_to(&caller(role, "PC-1"), action()), Reply::Refused(_)), "{role}");
     }
-    let records = |fleet: &Fleet| lookup::heads(&fleet.replica.state).unwrap().audit.sequence;
+    let records = |fleet: &Fleet| audit::heads(&fleet.replica.state).unwrap().audit.sequence;
     let (before, command) = (records(&fleet), fleet.command(&caller(Role::Officer, "olga"), action()));
     assert_eq!(
         [fleet.replica.again(&command), fleet.replica.again(&command)],

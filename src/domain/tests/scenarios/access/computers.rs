@@ -1,6 +1,6 @@
 //! Devices that enrol with a computer certificate.
 
-use strongroom_domain::access::credentials::enrolment::is_enrolled;
+use strongroom_domain::computers::devices::enrolled::is_enrolled;
 use strongroom_values::certificates::ComputerCertificate;
 
 use super::*;

@@ -1,11 +1,10 @@
 //! Typed credentials and denials.
 
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::Credential;
-use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::records::denial::Denial;
 use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::command::{Answer, Command};
+use strongroom_domain::callers::denial::{Denial, DenialCause};
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::callers::source::Credential;
+use strongroom_domain::dispatch::{Answer, Command};
 use strongroom_domain::state::record::{decode, encode};
 use strongroom_domain::testing::{SameBytes, reveal};
 use strongroom_values::ids::LogPosition;

@@ -1,6 +1,8 @@
 //! Devices that chose their own names.
 
-use strongroom_domain::access::records::devices::{DEVICES_MAX, TrustLevel};
+use strongroom_domain::computers;
+use strongroom_domain::computers::devices::{DEVICES_MAX, TrustLevel, enrolled};
+use strongroom_domain::keys::rotation;
 
 use super::*;
 
@@ -34,7 +36,10 @@ fn whoever_claims_the_name_of_an_imported_machine_gets_and_changes_nothing() {
         assert_eq!((fleet.gets(THIEF), fleet.gets(ADA)), (vec![2], vec![1]));
         assert_eq!((fleet.state_of(1), fleet.unproved("PC-1")), (KeyState::Disclosed, vec![1]));
         assert_eq!(fleet.access("PC-1").names, [""; 0]);
-        assert_eq!(lookup::compliance(&fleet.replica.state, &id("PC-1")).unwrap().unwrap().report.name, "");
+        assert_eq!(
+            computers::compliance(&fleet.replica.state, &id("PC-1")).unwrap().unwrap().report.name,
+            ""
+        );
     }
 }
 
@@ -82,14 +87,7 @@ fn a_name_that_was_taken_before_the_import_gets_no_imported_key() {
     fleet.change("PC-1", MachineChange::AddUser(ADA.parse().unwrap()));
     fleet.report(&thief, &[THIEF], &[2]);
     assert_eq!((fleet.gets(THIEF), fleet.gets(ADA), fleet.unproved("PC-1")), (vec![], vec![1], vec![]));
-    assert!(
-        !strongroom_domain::access::credentials::enrolment::is_enrolled(
-            &fleet.replica.state,
-            &id("PC-1"),
-            &[1; 32]
-        )
-        .unwrap()
-    );
+    assert!(!enrolled::is_enrolled(&fleet.replica.state, &id("PC-1"), &[1; 32]).unwrap());
 }
 
 #[test]
@@ -241,7 +239,7 @@ fn the_users_of_a_computer_get_no_key_of_a_visiting_or_removable_disk() {
         assert_eq!(offers.map(|(number, volume)| offer(number, volume)), [false, false, true, true]);
         fleet.change("PC-2", MachineChange::AddUser(user(BEN)));
         assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2, 4]));
-        let machine = lookup::machine(&fleet.replica.state, &id("PC-2")).unwrap().unwrap();
+        let machine = computers::machine(&fleet.replica.state, &id("PC-2")).unwrap().unwrap();
         assert_eq!(keys_of(&fleet.replica.state, &machine).unwrap().len(), 3, "no copy of key 1");
     }
 }
@@ -255,7 +253,7 @@ fn a_disk_that_was_first_seen_elsewhere_can_come_home() {
         matches!(fleet.try_to(&named(machine), Action::Escrow(key)), Reply::Escrowed(_))
     };
     assert!(offer(&mut fleet, "PC-2", 1, "removable") && !offer(&mut fleet, "PC-1", 1, "data"));
-    let kept = strongroom_domain::keys::rotation::recent_keys_of(&fleet.replica.state, &id("PC-1")).unwrap();
+    let kept = rotation::recent_keys_of(&fleet.replica.state, &id("PC-1")).unwrap();
     assert!(kept.iter().map(|known| known.key.state).eq([KeyState::Disputed]));
 
     assert!(offer(&mut fleet, "PC-2", 2, "data"));

@@ -1,9 +1,12 @@
 //! Helpers that make a fleet lose a part of its history, and salvage it.
 
-use strongroom_domain::access::credentials::enrolment::is_enrolled;
-use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::command::{Action, Command, SalvageOutcome};
+use strongroom_domain::audit;
+use strongroom_domain::callers::invitee::Invitee;
+use strongroom_domain::computers::devices::enrolled::is_enrolled;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::people::invitations::InvitationAction;
+use strongroom_domain::salvage::keys::SalvageOutcome;
 use strongroom_domain::salvage::{ChangeReader, LostChange, Revealers};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::SameBytes;
@@ -64,10 +67,10 @@ impl Fleet {
     /// Salvages `changes`, and checks that a second time adds no record.
     pub(super) fn merge(&mut self, changes: &[LostChange]) -> Vec<String> {
         let kinds = self.offer_changes(changes, false);
-        let head = lookup::heads(&self.replica.state).unwrap().audit;
+        let head = audit::heads(&self.replica.state).unwrap().audit;
         let again = self.offer_changes(changes, false);
         assert!(again.iter().all(|kind| kind.ends_with('?')), "{kinds:?}, and then {again:?}");
-        assert_eq!(lookup::heads(&self.replica.state).unwrap().audit, head);
+        assert_eq!(audit::heads(&self.replica.state).unwrap().audit, head);
         kinds
     }
 

@@ -1,9 +1,11 @@
 //! Endings and enrolments that come back to a cluster which has lost them.
 
-use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::correction::Correction;
+use strongroom_domain::audit::{AuditRecord, line};
+use strongroom_domain::callers::invitee::Invitee;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::people::invitations::InvitationAction;
 use strongroom_domain::salvage::Change;
+use strongroom_domain::trail::AuditEvent;
 
 use super::losing::*;
 use super::*;
@@ -30,10 +32,7 @@ fn a_revoked_person_stays_revoked_and_nobody_gains_a_role() {
             if about == "hanna" && by.name == "olga")
     };
     let record = trail.iter().find(is_hers).unwrap();
-    assert_eq!(
-        strongroom_domain::audit::line::read(&record.line()).unwrap(),
-        (record.clone(), record.hash())
-    );
+    assert_eq!(line::read(&record.line()).unwrap(), (record.clone(), record.hash()));
 }
 
 #[test]

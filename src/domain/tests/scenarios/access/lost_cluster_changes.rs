@@ -1,9 +1,11 @@
 //! Policies, lists, sign-outs and reveals that come back to a cluster, and the bounds on what old nodes hand over.
 
-use strongroom_domain::access::records::key_past::KeyPast;
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::command::{Action, SalvageOutcome, SalvagedKey};
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::dispatch::Action;
+use strongroom_domain::keys::past::KeyPast;
+use strongroom_domain::people::sessions;
 use strongroom_domain::policy::document::WithoutQuorum;
+use strongroom_domain::salvage::keys::{SalvageOutcome, SalvagedKey};
 use strongroom_domain::salvage::{
     Change, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange, Quota,
 };
@@ -11,6 +13,7 @@ use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::day;
+use strongroom_domain::{audit, cluster, keys, policy, revocation};
 use strongroom_values::certificates::{ListHeading, ListVersion, list_digest};
 use strongroom_values::ids::LogPosition;
 use strongroom_values::sealed::Fingerprint;
@@ -27,7 +30,7 @@ fn a_refused_command_gives_no_change_and_no_old_node_closes_the_help_desk() {
         fleet.enrol(EnrolmentScope::NewMachines, "PC-1", 2).unwrap_err();
         fleet.set_policy(r#"{"without_quorum": "deny"}"#);
     });
-    let rule = |fleet: &Fleet| lookup::policy(&fleet.replica.state).unwrap().without_quorum;
+    let rule = |fleet: &Fleet| policy::policy(&fleet.replica.state).unwrap().without_quorum;
     assert_eq!(
         (fleet.offer_changes(&lost, true), rule(&fleet)),
         (vec!["policy-set!".into()], WithoutQuorum::Allow)
@@ -46,7 +49,7 @@ fn the_restrictions_of_each_lost_policy_come_back_and_its_rights_do_not() {
     let closing = fleet.losing(|fleet| fleet.set_policy(r#"{"kinds": {"self-service": []}}"#));
     let guarding = fleet.losing(|fleet| fleet.set_policy(r#"{"approval": {"machines": ["PC-*"]}}"#));
     assert_eq!([fleet.merge(&closing), fleet.merge(&guarding)], [["policy-set?"]; 2]);
-    let policy = lookup::policy(&fleet.replica.state).unwrap();
+    let policy = policy::policy(&fleet.replica.state).unwrap();
     assert!(policy.kinds.self_service.is_empty() && policy.needs_approval(&id("PC-1")));
     assert_eq!(policy.limits.person_per_day, Some(5));
 }
@@ -59,7 +62,7 @@ fn a_lost_policy_whose_lists_do_not_fit_still_brings_its_other_restrictions() {
     let lost = format!(r#"{{"approval": {{"machines": {:?}}}, "without_quorum": "deny"}}"#, guarding("B"));
     let lost = fleet.losing(|fleet| fleet.set_policy(&lost));
     assert_eq!(fleet.merge(&lost), ["policy-set?"]);
-    let policy = lookup::policy(&fleet.replica.state).unwrap();
+    let policy = policy::policy(&fleet.replica.state).unwrap();
     assert_eq!(policy.without_quorum, WithoutQuorum::Deny);
     assert!(policy.needs_approval(&id("A-599")) && policy.needs_approval(&id("B-599")));
 }
@@ -68,7 +71,7 @@ fn a_lost_policy_whose_lists_do_not_fit_still_brings_its_other_restrictions() {
 fn a_sign_out_comes_back_to_its_own_cluster_only() {
     let mut fleet = Fleet::new();
     let generation =
-        |fleet: &Fleet| lookup::session_generation(&fleet.replica.state, &olga().0.person()).unwrap();
+        |fleet: &Fleet| sessions::session_generation(&fleet.replica.state, &olga().0.person()).unwrap();
     let lost = fleet.losing(|fleet| drop(fleet.try_to(&olga(), Action::SignOut(0))));
     let mut of_another = lost.clone();
     if let Change::SignedOut { cluster, .. } = &mut of_another[0].change {
@@ -97,7 +100,7 @@ fn lists_come_back_in_parts_that_fit_a_message_and_delta_lists_last() {
             let version = ListVersion { number: None, made_at: fleet.now };
             let (name, bytes, digest) = (name.to_owned(), der.len(), list_digest(der));
             let list = ListHeading { scope: [scope; 32], version, name, entries: 1, bytes, digest };
-            for part in strongroom_domain::access::credentials::revocation::ListPart::split(&list, der) {
+            for part in revocation::ListPart::split(&list, der) {
                 fleet.run(&caller(Role::Node, "1"), Action::StoreList(list.clone(), part));
             }
         }
@@ -149,7 +152,7 @@ fn old_nodes_hand_over_only_so_much_and_salvage_brings_the_rest() {
     }
     assert_eq!((fleet.merge(&lost).len(), fleet.staff().len()), (2, 0));
 
-    let cluster = lookup::cluster(&fleet.replica.state).unwrap().unwrap().id;
+    let cluster = cluster::cluster(&fleet.replica.state).unwrap().unwrap().id;
     let used = Quota { records: HANDED_OVER_MAX.records - 1, ..Quota::default() };
     HandedOver { cluster, used }.put(&mut fleet.replica.state, ONLY_ROW);
     let kept = [1, 1, 2].map(|number| {
@@ -159,7 +162,7 @@ fn old_nodes_hand_over_only_so_much_and_salvage_brings_the_rest() {
             == Reply::Salvaged(vec![SalvageOutcome::Kept])
     });
     assert_eq!(kept, [true, false, false]);
-    assert!(lookup::key(&fleet.replica.state, key_id(2)).unwrap().is_none());
+    assert!(keys::key(&fleet.replica.state, key_id(2)).unwrap().is_none());
 }
 
 #[test]
@@ -181,7 +184,7 @@ fn the_log_is_due_a_day_after_an_erasure_and_the_next_one_does_not_postpone_that
     fleet.correct_as("olga", Correction::Forget { name: ADA.parse().unwrap(), machines: vec![id("PC-1")] });
     let first = last(&fleet.replica.state).unwrap();
     assert_eq!(first.position.index, fleet.replica.index);
-    let at = lookup::heads(&fleet.replica.state).unwrap().last_stamp;
+    let at = audit::heads(&fleet.replica.state).unwrap().last_stamp;
     assert_eq!(first.due.0, at.0 + strongroom_values::tally::DAY_MS);
 
     let (state, position) = (&mut fleet.replica.state, LogPosition { term: 9, index: 99 });

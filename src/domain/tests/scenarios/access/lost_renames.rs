@@ -1,6 +1,6 @@
 //! A salvage after a lost rename or merge. Endings must find their computer.
 
-use strongroom_domain::command::correction::Correction;
+use strongroom_domain::corrections::Correction;
 
 use super::*;
 

@@ -29,24 +29,29 @@ mod stories;
 
 use std::sync::Arc;
 
-use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::changes::{AccessAction, MachineChange};
-use strongroom_domain::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::{Credential, Source, Subject};
-use strongroom_domain::access::disclosure::tallies::RevealTally;
-use strongroom_domain::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, judge};
-use strongroom_domain::access::names::{domain_by, sealed_for};
-use strongroom_domain::access::ties::SIGN_IN_DAYS;
-use strongroom_domain::apply::unapplied::Unapplied;
-use strongroom_domain::command::{
-    Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy,
-};
+use strongroom_domain::access::commands::MachineChange;
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::callers::source::{Credential, Source, Subject};
+use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::devices::enrolled::EnrolmentScope;
+use strongroom_domain::computers::names::{domain_by, sealed_for};
+use strongroom_domain::computers::reported::MachineReport;
+use strongroom_domain::dispatch::{AccessAction, Action, Command, Reply};
+use strongroom_domain::enrolment::EnrolmentAction;
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::filing::rotation::ConfirmKey;
+use strongroom_domain::imports::key_rows::ImportedKey;
 use strongroom_domain::keys::rotation::keys_of;
-use strongroom_domain::machines::reported::MachineReport;
+use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reports::kept::KeptCensus;
-use strongroom_domain::reports::lookup::{self, Query};
-use strongroom_domain::testing::{TestReplica, command, escrow, identity, plain};
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::decide::{Disclosure, RevealGrounds, RevealRequest, judge};
+use strongroom_domain::reveals::tallies::RevealTally;
+use strongroom_domain::salvage::unapplied::Unapplied;
+use strongroom_domain::search::find::Query;
+use strongroom_domain::testing::{self, TestReplica, command, escrow, identity, plain};
+use strongroom_domain::ties::SIGN_IN_DAYS;
+use strongroom_domain::{keys, policy};
 use strongroom_values::ids::{
     DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
 };
@@ -137,7 +142,7 @@ impl Fleet {
         let before = self.replica.state.clone();
         self.try_to(by, action);
         let after = std::mem::replace(&mut self.replica.state, before);
-        strongroom_domain::testing::cut_off(&self.replica.state, &after)
+        testing::cut_off(&self.replica.state, &after)
     }
 
     fn try_to(&mut self, by: &Caller, action: Action) -> Reply {
@@ -188,7 +193,7 @@ impl Fleet {
 
     #[track_caller]
     fn confirm(&mut self, by: &Caller, number: u128) {
-        let machine = lookup::key(&self.replica.state, key_id(number)).unwrap().unwrap().machine;
+        let machine = keys::key(&self.replica.state, key_id(number)).unwrap().unwrap().machine;
         self.run(by, Action::ConfirmKey(ConfirmKey { machine, key_id: key_id(number) }));
     }
 
@@ -250,7 +255,7 @@ impl Fleet {
 
     #[track_caller]
     fn set_policy(&mut self, policy: &str) {
-        let replaces = lookup::policy_version(&self.replica.state).unwrap();
+        let replaces = policy::policy_version(&self.replica.state).unwrap();
         self.run(
             &caller(Role::Officer, "olga"),
             Action::SetPolicy(SetPolicy { policy: policy.to_owned(), replaces }),
@@ -286,7 +291,7 @@ impl Fleet {
 
     fn decide(&self, by: &Identity, named: Option<&UserName>, number: u128) -> Disclosure {
         let (state, none) = (&self.replica.state, RevealTally::none(None));
-        let policy = &lookup::policy(state).unwrap();
+        let policy = &policy::policy(state).unwrap();
         let grounds = RevealGrounds {
             policy,
             members: Default::default(),
@@ -312,14 +317,14 @@ impl Fleet {
         let own = identity(Role::SelfService, &format!("{}/{}", asked.domain(), asked.name()));
         let query = Query {
             user: Some(asked.clone()),
-            domains: lookup::policy(state).unwrap().domains,
+            domains: policy::policy(state).unwrap().domains,
             ..Query::default()
         };
-        let found = lookup::find_at(state, &query, self.now).unwrap().keys;
+        let found = strongroom_domain::search::find_at(state, &query, self.now).unwrap().keys;
         let gets = |number: &u128| {
             let is_found = found.iter().any(|found| found.key.id == key_id(*number));
             // Whoever had a computer when it was lost may ask for an approval, although the loss has ended the tie.
-            let key = lookup::key(state, key_id(*number)).unwrap();
+            let key = keys::key(state, key_id(*number)).unwrap();
             let is_lost = key.is_some_and(|key| self.access(key.machine.as_str()).life.loss.is_some());
             for decision in [
                 self.decide(&own, None, *number),
@@ -351,16 +356,19 @@ impl Fleet {
     }
 
     fn state_of(&self, number: u128) -> KeyState {
-        lookup::key(&self.replica.state, key_id(number)).unwrap().unwrap().state
+        keys::key(&self.replica.state, key_id(number)).unwrap().unwrap().state
     }
 
     fn access(&self, machine: &str) -> MachineAccess {
-        lookup::access(&self.replica.state, &id(machine)).unwrap().unwrap_or(MachineAccess::none(id(machine)))
+        strongroom_domain::computers::access(&self.replica.state, &id(machine))
+            .unwrap()
+            .unwrap_or(MachineAccess::none(id(machine)))
     }
 
     /// The keys of the finding `key-not-proved`.
     fn unproved(&self, machine: &str) -> Vec<u128> {
-        let record = lookup::machine(&self.replica.state, &id(machine)).unwrap().unwrap();
+        let record =
+            strongroom_domain::computers::machine(&self.replica.state, &id(machine)).unwrap().unwrap();
         let keys = keys_of(&self.replica.state, &record).unwrap();
         self.access(machine).unproved_keys(&keys).iter().map(|key| key.id.0.as_u128()).collect()
     }

@@ -1,9 +1,10 @@
 //! The mode of each computer's agent, and the computers that wait for their OU.
 
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::compliance::mode::{AgentMode, ModeDecision, ModeSubject};
-use strongroom_domain::machines::reported::Code;
+use strongroom_domain::compliance::{self, CompliancePolicy};
+use strongroom_domain::computers;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::computers::reported::Code;
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::testing::plain;
 use strongroom_values::words::{
@@ -29,9 +30,9 @@ impl Fleet {
     /// The decision for an agent that calls as `called`. The rows of a report must give the same.
     fn decision(&self, machine: &str, called: &str) -> ModeDecision {
         let state = &self.replica.state;
-        let policy = lookup::compliance_policy(state).unwrap();
+        let policy = compliance::compliance_policy(state).unwrap();
         let decision = policy.decide(&ModeSubject::read(state, &id(machine), &id(called)).unwrap());
-        if let Some(known) = lookup::machine(state, &id(machine)).unwrap().filter(|_| machine == called) {
+        if let Some(known) = computers::machine(state, &id(machine)).unwrap().filter(|_| machine == called) {
             assert_eq!(policy.decide(&Bundle::read(state, known).unwrap().mode_subject()), decision);
         }
         decision
@@ -131,7 +132,8 @@ fn a_group_that_comes_first_overrules_the_mode_or_the_settings_of_another() {
         (r#"{"group": "lab", "may_change": "everything"}"#, false),
     ] {
         let fleets = [&[lab][..], &[pilot, lab]].map(|groups| Fleet::with_modes("everything", groups));
-        let [old, new] = fleets.each_ref().map(|own| lookup::compliance_policy(&own.replica.state).unwrap());
+        let [old, new] =
+            fleets.each_ref().map(|own| compliance::compliance_policy(&own.replica.state).unwrap());
         let subject =
             ModeSubject::read(&fleets[0].replica.state, &id("PILOT-LAB"), &id("PILOT-LAB")).unwrap();
         assert_eq!(old.overruled_by(&new, &subject).contains("lab"), is_overruled, "{lab}");

@@ -1,12 +1,14 @@
 //! A reveal stays in the reports of every machine that its key has belonged to.
 
-use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::audit::query::{Filter, Window};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::correction::Correction;
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::computers::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::keys;
 use strongroom_domain::reports::{AuditedRequest, RecoveryFilter};
 use strongroom_domain::testing::plain;
+use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::query::{Filter, Window};
 use strongroom_trail::line::LINE_MAX_BYTES;
 use strongroom_values::limits::USERS_MAX;
 
@@ -31,7 +33,7 @@ fn ask_for(fleet: &mut Fleet, key_id: KeyId) {
 
 fn records(fleet: &Fleet, filter: &Filter) -> Vec<AuditRecord> {
     let rows = &fleet.replica.state;
-    let mut window = Window { after: 0, to: lookup::heads(rows).unwrap().audit.sequence };
+    let mut window = Window { after: 0, to: audit::heads(rows).unwrap().audit.sequence };
     let mut found = Vec::new();
     while !window.is_empty() {
         found.extend(window.next_records(rows, filter, false).unwrap());
@@ -114,7 +116,7 @@ fn a_reveal_is_found_after_its_key_has_got_another_id() {
     ask_for(&mut fleet, disputed);
 
     fleet.correct(Correction::RestoreKey { key_id: disputed });
-    assert!(lookup::key(&fleet.replica.state, disputed).unwrap().is_none());
+    assert!(keys::key(&fleet.replica.state, disputed).unwrap().is_none());
     fleet.correct(Correction::Rename { machine: id("CEO-1"), to: id("BOARD-1") });
     assert_eq!(requests(&fleet, ["BOARD-1", "OTHER"]), [2, 0]);
     move_key(&mut fleet, key_id(1).beside(&escrow(1).fingerprint), "OWN-PC");

@@ -1,7 +1,8 @@
 //! Names and serial numbers of machines, and the patterns that match them.
 
-use strongroom_domain::access::names::{find_by_name, resolve};
-use strongroom_domain::access::records::labels::{MachineLabel, NAMES_MAX};
+use strongroom_domain::computers::names::labels::{MachineLabel, NAMES_MAX};
+use strongroom_domain::computers::names::{find_by_name, resolve};
+use strongroom_domain::{computers, keys};
 
 use super::*;
 
@@ -39,8 +40,7 @@ fn a_device_of_another_domain_does_not_take_over_the_short_name_of_a_machine() {
     fleet.escrow(&named("PC-7"), 2, None);
     fleet.import("PC-7", &[(3, None, None)]);
     fleet.import("PC-7.CORP", &[(4, None, None)]);
-    let places =
-        [2, 3, 4].map(|key| lookup::key(&fleet.replica.state, key_id(key)).unwrap().unwrap().machine);
+    let places = [2, 3, 4].map(|key| keys::key(&fleet.replica.state, key_id(key)).unwrap().unwrap().machine);
     assert!(places.iter().all(|place| *place == id("pc-7.corp.example")), "{places:?}");
     assert_eq!(fleet.gets(THIEF), [5, 6]);
 }
@@ -55,7 +55,7 @@ fn no_new_machine_changes_what_a_name_means() {
         let mut fleet = Fleet::new();
         for name in order {
             let is_known = |name: &&&str| {
-                lookup::machine(&fleet.replica.state, &id(&fleet.meaning(name))).unwrap().is_some()
+                computers::machine(&fleet.replica.state, &id(&fleet.meaning(name))).unwrap().is_some()
             };
             let before: Vec<_> =
                 names.iter().filter(is_known).map(|name| (name, fleet.meaning(name))).collect();

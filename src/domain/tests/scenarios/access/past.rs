@@ -1,12 +1,13 @@
 //! A report of a past day says what the report of that day said, and a revoked device is not compliant.
 
 use proptest::prelude::*;
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::command::{DecideExemption, RequestExemption};
-use strongroom_domain::compliance::past::{CHANGES_PER_DAY_MAX, MachinePast};
-use strongroom_domain::compliance::{ExemptionRuling, ReportRules};
-use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::compliance::ReportRules;
+use strongroom_domain::compliance::exemptions::{DecideExemption, RequestExemption};
+use strongroom_domain::computers::exemption::ExemptionRuling;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::computers::past::{CHANGES_PER_DAY_MAX, MachinePast};
+use strongroom_domain::computers::{self, MachineRecord};
+use strongroom_domain::corrections::Correction;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, Cell, MachineFilter, MachineQuery, ReportBuilder};
 use strongroom_domain::state::Table;
@@ -111,7 +112,7 @@ impl Fleet {
     }
 
     fn decide_exemption(&mut self, machine: MachineId, decision: ExemptionRuling) {
-        let Some(stored) = lookup::exemption(&self.replica.state, &machine).unwrap() else { return };
+        let Some(stored) = computers::exemption(&self.replica.state, &machine).unwrap() else { return };
         let request = if decision == ExemptionRuling::Revoke {
             stored.grant.map(|grant| grant.request)
         } else {

@@ -1,8 +1,9 @@
 //! Accounts at the identity provider, and the names of a person.
 
-use strongroom_domain::access::people::Person;
 use strongroom_domain::audit::{AuditRecord, line};
-use strongroom_domain::command::ImportOutcome;
+use strongroom_domain::import_log::ImportOutcome;
+use strongroom_domain::people::{Person, sessions};
+use strongroom_domain::{state, testing};
 
 use super::*;
 
@@ -40,7 +41,7 @@ fn a_successor_is_refused_until_the_name_is_released_and_then_gets_nothing_of_th
     fleet.import_users("PC-1", &[ADA]);
     fleet.escrow_for(&named("PC-2"), 2, ADA);
     assert_eq!(fleet.gets(UPN), [2]);
-    assert!(lookup::session_generation(&fleet.replica.state, "ada").unwrap() > 0);
+    assert!(sessions::session_generation(&fleet.replica.state, "ada").unwrap() > 0);
 }
 
 #[test]
@@ -61,7 +62,7 @@ fn a_name_on_many_machines_is_released_in_steps() {
         [fleet.release(ADA, false), fleet.release(ADA, false)],
         [Reply::Unfinished, Reply::AccessChanged]
     );
-    assert_eq!(fleet.replica.state.count(strongroom_domain::state::Table::UserMachine), 0);
+    assert_eq!(fleet.replica.state.count(state::Table::UserMachine), 0);
     assert!(matches!(fleet.release(ADA, false), Reply::Refused(_)));
 }
 
@@ -153,7 +154,7 @@ fn records_carry_the_subject_and_wider_names_and_verify_as_text() {
             (&"192.0.2.7".into(), &serde_json::json!(by.1.subject()))
         );
         assert!(line::read(&text) == Ok((record.clone(), record.hash())));
-        assert!(strongroom_domain::testing::is_hashed_as_text(&record));
+        assert!(testing::is_hashed_as_text(&record));
     }
 }
 

@@ -3,7 +3,8 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use strongroom_domain::command::correction::Correction;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::{audit, keys, salvage};
 
 use self::Step::*;
 use super::*;
@@ -55,7 +56,7 @@ fn with_ada() -> Fleet {
 fn follow(fleet: &mut Fleet, steps: &[Step]) {
     for step in steps {
         let machine =
-            lookup::key(&fleet.replica.state, key_id(1)).unwrap().map_or(id("PC-1"), |key| key.machine);
+            keys::key(&fleet.replica.state, key_id(1)).unwrap().map_or(id("PC-1"), |key| key.machine);
         // The cluster may refuse a correction, such as the reactivation of a computer that is in use.
         let correct = |fleet: &mut Fleet, correction| {
             _ = fleet.try_to(&caller(Role::Officer, "olga"), Action::Correct(correction))
@@ -114,11 +115,11 @@ fn a_lost_release_or_removal_holds_although_a_rename_is_lost_too_and_the_laptop_
 #[test]
 fn a_release_that_was_cut_off_the_log_ends_the_leaver_under_all_her_names() {
     let (mut fleet, mut lost) = (with_ada(), Vec::new());
-    let heads = lookup::heads(&fleet.replica.state).unwrap();
+    let heads = audit::heads(&fleet.replica.state).unwrap();
     fleet.losing(|fleet| {
         follow(fleet, &[Release]);
         let cut = (heads.audit.sequence, heads.last_stamp);
-        lost = strongroom_domain::salvage::of_unapplied(&fleet.replica.state, cut, &[], Vec::new()).unwrap();
+        lost = salvage::of_unapplied(&fleet.replica.state, cut, &[], Vec::new()).unwrap();
     });
     fleet.merge(&lost);
     check_stays_out(fleet);

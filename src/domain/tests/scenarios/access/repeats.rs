@@ -1,11 +1,14 @@
 //! How long a reveal may be repeated without a new record, with a quorum and without.
 
-use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::disclosure::REPEAT_MAX_MS;
-use strongroom_domain::audit::journal::JournalEntry;
-use strongroom_domain::audit::journal::degraded::{DegradedOutcome, PendingEntries, Situation, judge_reveal};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::BackupAction;
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::backups::commands::BackupAction;
+use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::decide::REPEAT_MAX_MS;
+use strongroom_domain::reveals::journal::JournalEntry;
+use strongroom_domain::reveals::journal::degraded::{
+    DegradedOutcome, PendingEntries, Situation, judge_reveal,
+};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::{JournalPlace, LogPosition};
 
 use super::*;
@@ -46,10 +49,10 @@ fn a_reveal_is_repeated_for_ten_minutes_unless_the_policy_or_the_assignment_chan
         let (mut fleet, command) = adas_request();
         let first = fleet.repeat(&command);
         interlude(&mut fleet);
-        let records = lookup::heads(&fleet.replica.state).unwrap().audit.sequence;
+        let records = audit::heads(&fleet.replica.state).unwrap().audit.sequence;
         assert_eq!(fleet.repeat(&command) == first, is_same, "{place}");
         assert_eq!(
-            lookup::heads(&fleet.replica.state).unwrap().audit.sequence,
+            audit::heads(&fleet.replica.state).unwrap().audit.sequence,
             records + u64::from(!is_same),
             "{place}"
         );

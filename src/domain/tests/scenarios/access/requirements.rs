@@ -1,9 +1,9 @@
 //! What the compliance policy demands of each machine, and the verdicts that follow from it.
 
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::compliance::CompliancePolicy;
-use strongroom_domain::compliance::ReportRules;
-use strongroom_domain::machines::reported::DeviceError;
+use strongroom_domain::compliance::{self, CompliancePolicy, ReportRules, requirements};
+use strongroom_domain::computers;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::computers::reported::DeviceError;
 use strongroom_domain::reports::census::{Census, MachineLine};
 use strongroom_domain::reports::{Bundle, MachineQuery};
 use strongroom_domain::testing::plain;
@@ -28,8 +28,9 @@ impl Fleet {
 
     /// The error is the refusal.
     pub(super) fn set_compliance(&mut self, policy: &str) -> Result<(), String> {
-        let replaces =
-            lookup::compliance_policy_record(&self.replica.state).unwrap().map_or(0, |record| record.version);
+        let replaces = compliance::compliance_policy_record(&self.replica.state)
+            .unwrap()
+            .map_or(0, |record| record.version);
         self.try_setting(Action::SetCompliancePolicy(SetPolicy { policy: policy.to_owned(), replaces }))
     }
 
@@ -41,15 +42,11 @@ impl Fleet {
     }
 
     fn requirements(&self, machine: &str) -> Requirements {
-        strongroom_domain::compliance::requirements::of(&self.replica.state, &id(machine), self.now)
-            .unwrap()
-            .0
+        requirements::of(&self.replica.state, &id(machine), self.now).unwrap().0
     }
 
     fn group(&self, machine: &str) -> Option<String> {
-        strongroom_domain::compliance::requirements::of(&self.replica.state, &id(machine), self.now)
-            .unwrap()
-            .1
+        requirements::of(&self.replica.state, &id(machine), self.now).unwrap().1
     }
 
     /// Reports an unencrypted system volume, after `change` has changed the report.
@@ -64,7 +61,7 @@ impl Fleet {
     /// The machine as a report judges it. The census must agree.
     pub(super) fn judged(&self, machine: &str) -> MachineLine {
         let state = &self.replica.state;
-        let bundle = Bundle::read(state, lookup::machine(state, &id(machine)).unwrap().unwrap()).unwrap();
+        let bundle = Bundle::read(state, computers::machine(state, &id(machine)).unwrap().unwrap()).unwrap();
         let (query, rules) = (MachineQuery::of_all(None, self.now), ReportRules::read(state).unwrap());
         let line = MachineLine::judge(&bundle, &query, &rules).unwrap();
         assert_eq!(Census::new(&query, rules).add(&bundle).unwrap().verdict, line.verdict);
@@ -136,9 +133,7 @@ fn a_pin_of_the_first_group_or_of_the_one_that_lets_an_agent_encrypt_counts() {
 #[test]
 fn may_change_overrules_enforce_and_older_agents_enforce_only_for_everything() {
     let told = |fleet: &Fleet, machine| {
-        let (told, _) =
-            strongroom_domain::compliance::requirements::of(&fleet.replica.state, &id(machine), fleet.now)
-                .unwrap();
+        let (told, _) = requirements::of(&fleet.replica.state, &id(machine), fleet.now).unwrap();
         (told.may_change, told.enforce)
     };
     let mut fleet = Fleet::with_groups(
@@ -358,11 +353,7 @@ fn a_lost_policy_stops_its_agents_again_and_releases_none() {
         let mut fleet = Fleet::with_groups(own);
         let changes = fleet.losing(|fleet| fleet.set_compliance(&lost).unwrap());
         assert_eq!(fleet.merge(&changes), kinds, "{lost}");
-        let told = |name| {
-            strongroom_domain::compliance::requirements::of(&fleet.replica.state, &id(name), fleet.now)
-                .unwrap()
-                .0
-        };
+        let told = |name| requirements::of(&fleet.replica.state, &id(name), fleet.now).unwrap().0;
         assert_eq!(["PC-LAB", "KIOSK-1", "PC-1"].map(|name| told(name).may_change), expected, "{lost}");
     }
 }

@@ -1,18 +1,23 @@
 //! Desks that are limited to groups, with a quorum and without.
 
-use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee};
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::audit::journal::degraded::{PendingEntries, Situation, judge_approval, judge_reveal};
-use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
-use strongroom_domain::command::RequestExemption;
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::callers::invitee::Invitee;
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::callers::source::Source;
+use strongroom_domain::compliance::exemptions::RequestExemption;
+use strongroom_domain::compliance::requirements;
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::people::invitations::InvitationAction;
 use strongroom_domain::reports::MachineFilter;
+use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::journal::degraded::{
+    PendingEntries, Situation, judge_approval, judge_reveal,
+};
+use strongroom_domain::reveals::journal::{JournalEntry, JournalEvent};
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::{Rows, RowsExt as _};
+use strongroom_domain::{policy, search};
 use strongroom_values::ids::{JournalPlace, LogPosition};
 
 use super::*;
@@ -69,7 +74,7 @@ impl Fleet {
         }
         let members = desk.1.members(&self.replica.state).unwrap();
         let query = Query { user: Some(user(ADA)), ..Query::default() };
-        let found = lookup::find(&members.over(&self.replica.state), &query).unwrap().keys;
+        let found = search::find(&members.over(&self.replica.state), &query).unwrap().keys;
         assert_eq!(found.iter().map(|found| found.key.id.0.as_u128()).collect::<Vec<_>>(), shown);
         shown
     }
@@ -233,7 +238,7 @@ fn a_profile_has_the_groups_of_its_invitation() {
 fn lists_and_figures_have_each_machine_of_the_scope_once() {
     let fleet = sites("");
     let (state, census, any) = (&fleet.replica.state, fleet.census(), MachineFilter::default());
-    let policy = lookup::policy(state).unwrap();
+    let policy = policy::policy(state).unwrap();
     for (groups, count) in [(&[][..], 4), (&["berlin", "all"], 3), (&["paris"], 1), (&["gone"], 0)] {
         let members = scope(groups).members(&policy);
         let listed =
@@ -257,19 +262,17 @@ fn lists_and_figures_have_each_machine_of_the_scope_once() {
 fn a_lost_narrowing_of_a_group_limits_its_desk_and_releases_no_agent() {
     let (mut fleet, berlin) = (sites(""), desk("bea", &["berlin"]));
     let policy = r#"{"may_change": "everything", "groups": [{"group": "berlin", "may_change": "nothing"}]}"#;
-    let set = strongroom_domain::command::SetPolicy { policy: policy.to_owned(), replaces: 0 };
+    let set = policy::commands::SetPolicy { policy: policy.to_owned(), replaces: 0 };
     fleet.run(&caller(Role::Officer, "olga"), Action::SetCompliancePolicy(set));
     let lost = fleet.losing(|fleet| fleet.set_policy(r#"{"groups": {"berlin": ["BER-*"]}}"#));
     assert_eq!(fleet.shown_to(&berlin), [1, 2]);
     fleet.merge(&lost);
     assert_eq!(fleet.shown_to(&berlin), [1]);
-    let (told, _) =
-        strongroom_domain::compliance::requirements::of(&fleet.replica.state, &id("PC-2"), fleet.now)
-            .unwrap();
+    let (told, _) = requirements::of(&fleet.replica.state, &id("PC-2"), fleet.now).unwrap();
     assert_eq!(told.may_change, Some(strongroom_values::requirements::MayChange::Nothing));
 
     // No edit of the group lifts the limit in passing.
-    let mut edited = lookup::policy(&fleet.replica.state).unwrap();
+    let mut edited = policy::policy(&fleet.replica.state).unwrap();
     edited.groups.get_mut("berlin").unwrap().reverse();
     fleet.set_policy(&edited.to_json());
     assert_eq!(fleet.shown_to(&berlin), [1]);
@@ -288,7 +291,7 @@ fn a_limit_holds_for_its_own_group_and_only_for_desks() {
     let mut fleet = sites(r#", "desk_groups": {"berlin": ["BER-*", "PC-3*"]}"#);
     assert_eq!(fleet.shown_to(&desk("bea", &["berlin"])), [1]);
     assert_eq!(fleet.shown_to(&desk("bea", &["berlin", "all"])), [1, 2, 4]);
-    let (state, policy) = (&fleet.replica.state, lookup::policy(&fleet.replica.state).unwrap());
+    let (state, policy) = (&fleet.replica.state, policy::policy(&fleet.replica.state).unwrap());
     for (groups, filter, expected) in [
         (&["berlin", "all"][..], "berlin", (false, true)),
         (&["berlin", "all"], "all", (true, false)),
@@ -304,7 +307,7 @@ fn a_limit_holds_for_its_own_group_and_only_for_desks() {
 fn a_limited_desk_does_not_see_the_accounts_that_never_become_users() {
     let fleet = sites(r#", "users": {"never": ["tech@corp.example"]}"#);
     for (groups, is_shown) in [(&[][..], true), (&["berlin"], false)] {
-        let mut policy = lookup::policy(&fleet.replica.state).unwrap();
+        let mut policy = policy::policy(&fleet.replica.state).unwrap();
         scope(groups).hide_others(&mut policy);
         assert_eq!(policy.to_json().contains("tech@"), is_shown);
     }
@@ -314,7 +317,7 @@ fn a_limited_desk_does_not_see_the_accounts_that_never_become_users() {
 fn a_cache_on_either_side_of_a_scope_shows_no_more_than_the_scope() {
     let fleet = sites("");
     let state = &fleet.replica.state;
-    let members = |group| scope(&[group]).members(&lookup::policy(state).unwrap());
+    let members = |group| scope(&[group]).members(&policy::policy(state).unwrap());
     let (berlin, all) = (members("berlin"), members("all"));
     let check = |rows: &dyn Rows, expected: &[&str]| {
         // The second time, the cache answers.

@@ -1,10 +1,12 @@
 //! The search finds what callers say, and tells no role more than it may know.
 
-use strongroom_domain::access::credentials::scope::{Members, Scope};
-use strongroom_domain::access::matching::SplitRecord;
-use strongroom_domain::policy::must_name_user;
-use strongroom_domain::reports::search::summary::NoKey;
-use strongroom_domain::reports::search::{FoundBy, FoundMachine, SearchResult, search};
+use strongroom_domain::callers::must_name_user;
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::computers::scope::Members;
+use strongroom_domain::naming::split_records::SplitRecord;
+use strongroom_domain::policy;
+use strongroom_domain::search::summary::NoKey;
+use strongroom_domain::search::{FoundBy, FoundMachine, SearchResult, search};
 
 use super::*;
 
@@ -44,7 +46,7 @@ impl Fleet {
     /// Searches as a node does: its census has the machines of all groups.
     fn search_in(&self, groups: &[&str], by: &Identity, text: &str) -> SearchResult {
         let (state, census) = (&self.replica.state, self.census());
-        let policy = lookup::policy(state).unwrap();
+        let policy = policy::policy(state).unwrap();
         let members: Members = Scope::new(groups).unwrap().members(&policy);
         let query = Query {
             names_asked_only: must_name_user(by.role),

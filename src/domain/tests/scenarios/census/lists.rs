@@ -3,11 +3,12 @@
 use std::sync::LazyLock;
 
 use proptest::sample::{select, subsequence};
-use strongroom_domain::command::SetPolicy;
+use strongroom_domain::policy;
+use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::kept::STEP_MACHINES;
-use strongroom_domain::reports::search::list::described_by;
-use strongroom_domain::reports::search::term::{Field, Needle};
+use strongroom_domain::reports::kept::needle::{Field, Needle};
+use strongroom_domain::search::list::described_by;
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::testing::{TestReplica, day};
 use strongroom_values::ids::Role;
@@ -64,7 +65,7 @@ proptest! {
         (limit, names_users, by_pass) in (20..70_usize, any::<bool>(), any::<bool>()),
     ) {
         let (state, bundles, kept) = &*FLEET;
-        let (scope, reveals) = (Scope::new(groups).unwrap(), lookup::policy(state).unwrap());
+        let (scope, reveals) = (Scope::new(groups).unwrap(), policy::policy(state).unwrap());
         let (members, rules) = (scope.clone().members(&reveals), kept.rules().clone());
         let own = || bundles.iter().filter(|bundle| members.has_bundle(bundle));
         let query = MachineQuery { filter: filter.clone(), names_users, ..MachineQuery::of_all(past, kept.at) };

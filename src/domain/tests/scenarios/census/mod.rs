@@ -6,14 +6,15 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::command::Action;
-use strongroom_domain::compliance::{ExemptionRuling, ReportRules};
-use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::compliance::{self, ReportRules};
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::exemption::ExemptionRuling;
+use strongroom_domain::dispatch::Action;
 use strongroom_domain::reports::census::{Census, LineOrder, MachineLine, UNPROTECTED};
 use strongroom_domain::reports::kept::{CensusKeeper, ChangedRows, DetailCounts, Figures, KeptCensus};
 use strongroom_domain::reports::{
-    Bundle, Cell, Condition, MachineFilter, MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup,
+    Bundle, Cell, Condition, MachineFilter, MachineQuery, MigrationStage, ReportBuilder, ReportKind,
 };
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::apply;
@@ -56,7 +57,10 @@ impl Follower {
     pub fn check(&mut self, state: &Memory, now: Timestamp, days_ago: &[u64]) {
         let census = self.follow(state, now);
         let (bundles, rules) = (bundles(state), ReportRules::read(state).unwrap());
-        assert_eq!((census.rules(), census.policy()), (&rules, &lookup::compliance_policy(state).unwrap()));
+        assert_eq!(
+            (census.rules(), census.policy()),
+            (&rules, &compliance::compliance_policy(state).unwrap())
+        );
         check_rows(&census, &Scope::ALL, &MachineQuery::of_all(None, census.at), bundles.iter());
         check_conditions(&census, &bundles);
 

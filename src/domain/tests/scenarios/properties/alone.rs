@@ -4,16 +4,20 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::access::disclosure::RevealRequest;
-use strongroom_domain::audit::journal::degraded::{PendingEntries, Situation, judge_approval, judge_reveal};
-use strongroom_domain::audit::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent};
-use strongroom_domain::audit::{AuditEvent, AuditRecord, follow};
-use strongroom_domain::command::{Action, Command, Reply, Reveal, SetPolicy};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::policy::commands::SetPolicy;
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::decide::RevealRequest;
+use strongroom_domain::reveals::journal::degraded::{
+    PendingEntries, Situation, judge_approval, judge_reveal,
+};
+use strongroom_domain::reveals::journal::{self, DegradedAsk, DegradedReveal, JournalEntry, JournalEvent};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity};
+use strongroom_domain::trail::{AuditEvent, follow};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp};
 use uuid::Uuid;
@@ -187,7 +191,7 @@ impl Outage {
     fn catch_up(&mut self, node: usize) {
         let node = &mut self.nodes[node];
         node.replica = self.cluster.state.clone();
-        let on_record = |entry: &&JournalEntry| lookup::reconciled(&node.replica, entry).unwrap().is_some();
+        let on_record = |entry: &&JournalEntry| journal::reconciled(&node.replica, entry).unwrap().is_some();
         let done = node.journal.iter().take_while(on_record).count();
         node.journal.drain(..done);
     }
@@ -305,7 +309,7 @@ proptest! {
             sim.reconcile(entry.clone());
         }
         let records: Vec<AuditRecord> = sim.cluster.state.all().unwrap();
-        let head = lookup::heads(&sim.cluster.state).unwrap().audit;
+        let head = audit::heads(&sim.cluster.state).unwrap().audit;
         prop_assert_eq!(follow(&records, ChainHead::default()), Ok(head));
         let mut on_record: BTreeMap<JournalPlace, usize> = BTreeMap::new();
         for record in &records {

@@ -1,8 +1,9 @@
 //! A batch of escrows in one entry.
 
 use proptest::prelude::*;
-use strongroom_domain::command::{Action, Command, EscrowAnswer, Reply};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit;
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::imports::key_rows::EscrowAnswer;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{command, plain};
 use strongroom_values::ids::{LogPosition, RequestId, Role, Timestamp};
@@ -49,7 +50,7 @@ proptest! {
                 (first, again) => prop_assert_eq!(first, again),
             }
         }
-        prop_assert_eq!(lookup::heads(&once).unwrap().audit, lookup::heads(&twice).unwrap().audit);
+        prop_assert_eq!(audit::heads(&once).unwrap().audit, audit::heads(&twice).unwrap().audit);
         prop_assert_eq!(once.counts(), twice.counts());
     }
 }

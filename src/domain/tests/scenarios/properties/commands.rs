@@ -2,20 +2,27 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::apply::sealed_digest;
-use strongroom_domain::audit::journal::{
+use strongroom_domain::backups::recover::RecoverCluster;
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::cluster::members::{AdmitNode, RemoveNode};
+use strongroom_domain::cluster::reseal::{Reseal, ResealedKey, sealed_digest};
+use strongroom_domain::cluster::{self, KeyringRecord};
+use strongroom_domain::compliance::exemptions::{DecideExemption, RequestExemption};
+use strongroom_domain::compliance::upload::Contact;
+use strongroom_domain::computers;
+use strongroom_domain::computers::exemption::{Exemption, ExemptionRuling};
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::filing::rotation::ConfirmKey;
+use strongroom_domain::imports::key_rows::ImportedKey;
+use strongroom_domain::keys::{self, KeyHistory, KeyRecord};
+use strongroom_domain::policy::commands::SetPolicy;
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge,
 };
-use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::command::{
-    Action, AdmitNode, Command, ConfirmKey, Contact, DecideExemption, Escrow, ImportedKey, RecoverCluster,
-    RemoveNode, RequestExemption, Reseal, ResealedKey, Reveal, SalvagedKey, SetPolicy,
-};
-use strongroom_domain::compliance::{Exemption, ExemptionRuling};
-use strongroom_domain::keys::{KeyHistory, KeyRecord};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::salvage::keys::SalvagedKey;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{self, imported, initialize, keyring, node, plain};
@@ -298,7 +305,7 @@ fn reseal() -> impl Strategy<Value = Action> {
 
 /// The action that a leader with `state` would propose instead of `action`, if it depends on the state.
 fn as_proposed(state: &Memory, action: Action) -> Action {
-    let Some(stored) = lookup::keyring(state).unwrap() else { return action };
+    let Some(stored) = cluster::keyring(state).unwrap() else { return action };
     let (generation, current) = (stored.generation + 1, stored.current_key_version);
     let follows = |version| KeyringRecord { current_key_version: version, ..keyring(generation) };
     match action {
@@ -307,13 +314,13 @@ fn as_proposed(state: &Memory, action: Action) -> Action {
         Action::DropDataKeys(_) => Action::DropDataKeys(follows(current)),
         Action::NoteContact(mut contacts) => {
             for contact in &mut contacts {
-                let kept = lookup::compliance(state, &contact.machine).unwrap();
+                let kept = computers::compliance(state, &contact.machine).unwrap();
                 contact.digest = kept.map_or(contact.digest, |kept| kept.report.digest());
             }
             Action::NoteContact(contacts)
         }
         Action::DecideExemption(decide) => {
-            let Exemption { request, grant, .. } = lookup::exemption(state, &decide.machine)
+            let Exemption { request, grant, .. } = computers::exemption(state, &decide.machine)
                 .unwrap()
                 .unwrap_or_else(|| Exemption::none(decide.machine.clone()));
             let about = match decide.decision {
@@ -329,9 +336,10 @@ fn as_proposed(state: &Memory, action: Action) -> Action {
 
 /// The next step of a leader. It reseals all keys of the step, except for the one in `drawn`.
 fn leaders_step(state: &Memory, key_version: u32, drawn: &Reseal) -> Reseal {
-    let pass = lookup::resealing(state).unwrap().filter(|pass| pass.key_version == key_version && !pass.done);
+    let pass =
+        cluster::resealing(state).unwrap().filter(|pass| pass.key_version == key_version && !pass.done);
     let after = pass.and_then(|pass| pass.after);
-    let keys = lookup::keys_after(state, after, drawn.rows as usize).unwrap().into_iter();
+    let keys = keys::keys_after(state, after, drawn.rows as usize).unwrap().into_iter();
     let keys = keys.filter(|key| !key.is_sealed_under(key_version) && key.id != drawn.keys[0].key_id);
     let anew =
         |old: &Sealed| Sealed { key_version, nonce: [9; 12], ciphertext: vec![9; old.ciphertext.len()] };

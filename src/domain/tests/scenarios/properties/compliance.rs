@@ -3,19 +3,19 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use strongroom_domain::command::{Action, Contact, Reply, UploadOutcome};
-use strongroom_domain::compliance::{
-    CompliancePolicy, Evidence, Exemption, ExemptionGrant, ExemptionRequest, KeyFacts, findings, verdict,
-};
-use strongroom_domain::machines::reported::history::{
+use strongroom_domain::compliance::upload::{Contact, UploadOutcome};
+use strongroom_domain::compliance::{CompliancePolicy, Evidence, KeyFacts, findings, verdict};
+use strongroom_domain::computers;
+use strongroom_domain::computers::exemption::{Exemption, ExemptionGrant, ExemptionRequest};
+use strongroom_domain::computers::reported::history::{
     AGAIN_MAX, HISTORY_MAX_DAYS, OPEN_RUNS_MAX, around, as_of,
 };
-use strongroom_domain::machines::reported::record::CLOCK_AHEAD_MAX_MS;
-use strongroom_domain::machines::reported::{
+use strongroom_domain::computers::reported::record::CLOCK_AHEAD_MAX_MS;
+use strongroom_domain::computers::reported::{
     Code, ComplianceChange, ComplianceRecord, DeviceError, DevicePolicy, HistoryIndex, MachineReport, Merged,
     Moment, ReportMerger, ReportTime, StateAt, VolumeReport,
 };
-use strongroom_domain::reports::lookup;
+use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::state::Table;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::TestReplica;
@@ -178,8 +178,8 @@ impl Uploads for TestReplica {
     fn states(&self, days: std::ops::Range<u64>) -> Vec<(u64, u8, StateAt)> {
         let of = |machine: u8| {
             let id = machine_id(machine);
-            let contact = lookup::last_contact(&self.state, &id).unwrap();
-            let changes = lookup::compliance_changes(&self.state, &id).unwrap();
+            let contact = computers::last_contact(&self.state, &id).unwrap();
+            let changes = computers::compliance_changes(&self.state, &id).unwrap();
             days.clone().map(move |day| {
                 let at = Timestamp(day * DAY_MS);
                 let state_at = StateAt::then(&changes, contact.as_ref(), at);
@@ -195,9 +195,9 @@ impl Uploads for TestReplica {
     fn known(&self) -> Vec<(Option<ComplianceRecord>, Vec<ComplianceChange>)> {
         let known = |machine: u8| {
             let (state, id) = (&self.state, machine_id(machine));
-            let record = lookup::compliance(state, &id).unwrap();
+            let record = computers::compliance(state, &id).unwrap();
 
-            (record, lookup::compliance_changes(state, &id).unwrap())
+            (record, computers::compliance_changes(state, &id).unwrap())
         };
         (0..2).map(known).collect()
     }
@@ -329,7 +329,7 @@ proptest! {
         prop_assert_eq!(confirmed.states(0..901), shuffled.states(0..901));
         // The next report may be a confirmation, or be sent whole.
         let last = |machine: u8| {
-            let record = lookup::compliance(&confirmed.state, &machine_id(machine)).unwrap()?;
+            let record = computers::compliance(&confirmed.state, &machine_id(machine)).unwrap()?;
             Some(MachineReport { at: Timestamp(again * DAY_MS), ..record.report })
         };
         let reports: Vec<MachineReport> = (0..2).filter_map(last).collect();

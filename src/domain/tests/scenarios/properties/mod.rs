@@ -8,20 +8,25 @@ mod names;
 mod rotation;
 
 use proptest::prelude::*;
-use strongroom_domain::audit::{AuditEvent, AuditRecord, Heads, follow};
-use strongroom_domain::command::requests::{RequestRow, RequestSlot};
-use strongroom_domain::command::{
-    Action, Command, Escrow, EscrowAnswer, Escrowed, ImportOutcome, Reply, SalvageOutcome, UploadOutcome,
-};
+use strongroom_domain::audit::{self, AuditRecord, Heads};
+use strongroom_domain::callers::{self, Operation};
+use strongroom_domain::compliance::upload::UploadOutcome;
+use strongroom_domain::computers::reported::Merged;
+use strongroom_domain::computers::{self, MachineRecord, UserMachine};
+use strongroom_domain::context::requests::{RequestRow, RequestSlot};
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::escrow::{Escrow, Escrowed};
+use strongroom_domain::import_log::ImportOutcome;
+use strongroom_domain::imports::key_rows::EscrowAnswer;
 use strongroom_domain::keys::sealer::NoSealer;
 use strongroom_domain::keys::sources::SecretRecord;
-use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
-use strongroom_domain::machines::reported::Merged;
-use strongroom_domain::machines::{MachineRecord, UserMachine};
-use strongroom_domain::policy::{self, Operation};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyHistory, KeyRecord, MachineKey};
+use strongroom_domain::salvage::keys::SalvageOutcome;
+use strongroom_domain::search::{self, find};
 use strongroom_domain::state::Table;
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::trail::{AuditEvent, follow};
+use strongroom_domain::{cluster, policy};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{KeyId, LogPosition, Role};
 use strongroom_values::key_state::KeyState;
@@ -47,7 +52,7 @@ fn may_follow(rows: &Memory, old: &KeyRecord, new: KeyState, action: &Action) ->
     use KeyState::{Active, Disclosed, Pending, Retired};
     // A reveal discloses every key that has the secret.
     let has_same_secret =
-        |id: KeyId| lookup::key(rows, id).unwrap().is_some_and(|shown| shown.fingerprint == old.fingerprint);
+        |id: KeyId| keys::key(rows, id).unwrap().is_some_and(|shown| shown.fingerprint == old.fingerprint);
     let is_seen = SecretRecord::read(rows, old.fingerprint).unwrap().seen_at.is_some();
     let (key, old) = (old.id, old.state);
     match (old, new) {
@@ -184,7 +189,7 @@ proptest! {
         for (index, command) in (1..).zip(&commands) {
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             for old in before {
-                let new = lookup::key(&state, old.id).unwrap().unwrap();
+                let new = keys::key(&state, old.id).unwrap().unwrap();
                 prop_assert!(may_follow(&state, &old, new.state, &command.action), "{} to {} by {:?}", old.state, new.state, command.action);
                 let KeyRecord { sealed, sealed_package, volume, .. } = new.clone();
                 let adopted = !matches!(command.action, Action::Reseal(_))
@@ -195,7 +200,7 @@ proptest! {
                     prop_assert!(volume == old.volume || old.volume.is_of_directory());
                 } else if sealed != old.sealed || sealed_package != old.sealed_package {
                     prop_assert!(matches!(reply, Reply::Resealed(_)), "{:?}", reply);
-                    let current = lookup::keyring(&state).unwrap().unwrap().current_key_version;
+                    let current = cluster::keyring(&state).unwrap().unwrap().current_key_version;
                     prop_assert!(new.is_sealed_under(current) && !old.is_sealed_under(current));
                     prop_assert_eq!(sealed_package.is_some(), old.sealed_package.is_some());
                 }
@@ -212,7 +217,7 @@ proptest! {
         let escrows = commands.iter().zip(&replies).flat_map(|(command, reply)| escrows(command, reply));
         for (escrow, answer) in escrows {
             let EscrowAnswer::Escrowed(escrowed) = answer else { continue };
-            let key = lookup::key(&state, escrowed.key_id).unwrap().unwrap();
+            let key = keys::key(&state, escrowed.key_id).unwrap().unwrap();
             // An import is answered from the stored key even if that belongs to another computer.
 prop_assert_eq!((&key.machine, key.kind, key.fingerprint), (&escrowed.machine, escrow.kind, escrow.fingerprint));
 prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
@@ -220,8 +225,8 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
             prop_assert!(escrow.sealed_package.is_none() || key.sealed_package.is_some());
             prop_assert_eq!((key.position, key.escrowed_at), (escrowed.position, escrowed.at));
 
-            let query = lookup::Query { machine: Some(key.machine.clone()), ..Default::default() };
-            let found = lookup::find(&state, &query).unwrap();
+            let query = find::Query { machine: Some(key.machine.clone()), ..Default::default() };
+            let found = search::find(&state, &query).unwrap();
             prop_assert!(found.keys.iter().any(|found| found.key == key));
         }
     }
@@ -230,7 +235,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
     fn a_new_secret_is_stored_only_under_the_current_data_key(commands in commands()) {
         let mut state = Memory::new();
         for (index, command) in (1..).zip(&commands) {
-            let current = lookup::keyring(&state).unwrap().map(|keyring| keyring.current_key_version);
+            let current = cluster::keyring(&state).unwrap().map(|keyring| keyring.current_key_version);
             let before = state.clone();
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             let mut new = 0;
@@ -269,8 +274,8 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
         let mut state = Memory::new();
         for (index, command) in (1..).zip(&commands) {
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
-            let Some(pass) = lookup::resealing(&state).unwrap() else { continue };
-            let current = lookup::keyring(&state).unwrap().unwrap().current_key_version;
+            let Some(pass) = cluster::resealing(&state).unwrap() else { continue };
+            let current = cluster::keyring(&state).unwrap().unwrap().current_key_version;
             let keys: Vec<KeyRecord> = state.all().unwrap();
             let behind = keys.iter().filter(|key| Some(key.id) <= pass.after || pass.done);
             let old = behind.filter(|key| key.sealed.key_version < pass.key_version).count() as u64;
@@ -285,14 +290,14 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
     fn a_key_is_shown_only_with_its_record_its_debt_and_the_right_to_it(commands in commands()) {
         let mut state = Memory::new();
         for (index, command) in (1..).zip(&commands) {
-            let before = lookup::heads(&state).unwrap();
+            let before = audit::heads(&state).unwrap();
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             let Reply::Revealed(shown) = reply else { continue };
             let Action::Reveal(reveal) = &command.action else { panic!("{:?} revealed a key", command.action) };
-            prop_assert!(policy::allows(command.by.role, Operation::Recover));
-            let key = lookup::key(&state, reveal.key_id).unwrap().unwrap();
-            let machine = lookup::machine(&state, &key.machine).unwrap().unwrap();
-            let history = lookup::history(&state, key.id).unwrap();
+            prop_assert!(callers::allows(command.by.role, Operation::Recover));
+            let key = keys::key(&state, reveal.key_id).unwrap().unwrap();
+            let machine = computers::machine(&state, &key.machine).unwrap().unwrap();
+            let history = keys::history(&state, key.id).unwrap();
             prop_assert!(key.state != KeyState::Active);
             prop_assert!(key.state == KeyState::Disclosed || history.disclosed_at.is_some());
             if history.replaced_by.is_none() {
@@ -304,7 +309,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
             if let Some(user) = command.by.user() {
                 prop_assert!(machine.users.contains(&user));
             }
-            let followed = lookup::policy(&state).unwrap();
+            let followed = policy::policy(&state).unwrap();
             if shown.position.index == index && followed.needs_approval(&machine.id) {
                 let record = AuditRecord::after(&state, shown.audit_sequence - 2, 1).unwrap().remove(0);
                 let AuditEvent::ApprovalUsed { granted_by, .. } = record.event else { panic!("unapproved") };
@@ -323,7 +328,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
         let mut last = Heads::default();
         for (index, command) in (1..).zip(&commands) {
             play(&mut state, index, std::slice::from_ref(command));
-            let heads = lookup::heads(&state).unwrap();
+            let heads = audit::heads(&state).unwrap();
             prop_assert!(heads.last_stamp >= last.last_stamp && heads.audit.sequence >= last.audit.sequence);
             last = heads;
         }
@@ -347,7 +352,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
         let users: usize = machines.iter().map(|machine| machine.users.len()).sum();
         prop_assert_eq!(state.count(Table::UserMachine), users);
         for row in state.all::<UserMachine>().unwrap() {
-            let machine = lookup::machine(&state, &row.machine).unwrap().unwrap();
+            let machine = computers::machine(&state, &row.machine).unwrap().unwrap();
             prop_assert!(machine.users.contains(&row.user));
         }
 
@@ -362,7 +367,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
         let mut state = Memory::new();
         play(&mut state, 1, &commands);
         for KeyHistory { key_id, .. } in state.all().unwrap() {
-            let key = lookup::key(&state, key_id).unwrap().unwrap();
+            let key = keys::key(&state, key_id).unwrap().unwrap();
             prop_assert!(key.state != KeyState::Active, "lookups do not read the history of active keys");
         }
     }

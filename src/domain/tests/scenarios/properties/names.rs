@@ -3,12 +3,18 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use strongroom_domain::access::names::{NamedMachine, resolve};
-use strongroom_domain::command::{Action, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
+use strongroom_domain::computers::names::{NamedMachine, resolve};
+use strongroom_domain::computers::reported::{MachineReport, VolumeReport};
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::filing::rotation::ConfirmKey;
+use strongroom_domain::imports::key_rows::ImportedKey;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::machines::reported::{MachineReport, VolumeReport};
-use strongroom_domain::policy::Domains;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::policy::commands::SetPolicy;
+use strongroom_domain::policy::{self, Domains};
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::search::{self, find};
+use strongroom_domain::state;
 use strongroom_domain::testing::{self, TestReplica, plain};
 use strongroom_values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 use uuid::Uuid;
@@ -161,7 +167,7 @@ impl Requests for TestReplica {
 
     /// The answers to lookups, with every name replaced by the first one in its list.
     fn answers(&self) -> Vec<String> {
-        let domains: Domains = lookup::policy(&self.state).unwrap().domains;
+        let domains: Domains = policy::policy(&self.state).unwrap().domains;
         let first = |lists: &[&[&'static str]], name: &str| -> &'static str {
             let known = lists.iter().find(|list| list.iter().any(|known| known.eq_ignore_ascii_case(name)));
             known.map_or("another", |list| list[0])
@@ -169,8 +175,8 @@ impl Requests for TestReplica {
         let mut answers = Vec::new();
         for names in MACHINES {
             for name in names {
-                let query = lookup::Query { machine: Some(name.parse().unwrap()), ..Default::default() };
-                let found = lookup::find(&self.state, &query).unwrap().keys;
+                let query = find::Query { machine: Some(name.parse().unwrap()), ..Default::default() };
+                let found = search::find(&self.state, &query).unwrap().keys;
                 let keys = found.iter().map(|found| {
                     let KeyRecord { id, machine, volume, state, .. } = &found.key;
                     let people = PEOPLE.map(|people| domains.have(&found.users, &people[0].parse().unwrap()));
@@ -188,7 +194,7 @@ impl Requests for TestReplica {
                 answers.push(format!("{}: {keys:?}", names[0]));
             }
         }
-        answers.push(format!("{} machines", self.state.count(strongroom_domain::state::Table::Machine)));
+        answers.push(format!("{} machines", self.state.count(state::Table::Machine)));
         answers
     }
 }

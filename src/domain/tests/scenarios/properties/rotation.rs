@@ -4,11 +4,15 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use strongroom_domain::command::{Action, Command, ConfirmKey, Escrow, Reply, Reveal};
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::computers::{self, MachineRecord};
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::filing::rotation::ConfirmKey;
 use strongroom_domain::keys::rotation::PENDING_PER_VOLUME_MAX;
-use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::reports::lookup::{self, Query};
+use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::search;
+use strongroom_domain::search::find::Query;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity, machine};
 use strongroom_values::ids::{KeyId, Role, Timestamp};
 use strongroom_values::key_state::KeyState;
@@ -175,11 +179,11 @@ impl RotatingDevice {
     }
 
     fn key(&self, id: KeyId) -> KeyRecord {
-        lookup::key(&self.replica.state, id).unwrap().expect("kept")
+        keys::key(&self.replica.state, id).unwrap().expect("kept")
     }
 
     fn machine(&self) -> MachineRecord {
-        lookup::machine(&self.replica.state, &machine()).unwrap().expect("kept")
+        computers::machine(&self.replica.state, &machine()).unwrap().expect("kept")
     }
 
     /// Checks what must hold after every event.
@@ -194,7 +198,7 @@ impl RotatingDevice {
         }
         *ever = self.replica.state.all().unwrap();
         let found =
-            lookup::find(&self.replica.state, &Query { machine: Some(machine()), ..Query::default() })
+            search::find(&self.replica.state, &Query { machine: Some(machine()), ..Query::default() })
                 .unwrap();
         let owed = self.machine().rotation_owed_since;
         for volume in &self.volumes {

@@ -1,17 +1,18 @@
 //! Summaries of bulk actions, from audit records to the messages that are sent.
 
-use strongroom_domain::access::approvals::request::Listed;
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::access::disclosure::wave::Wave;
-use strongroom_domain::access::records::life::RetiredBy;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::compliance::ExemptionRuling;
+use strongroom_domain::approvals::Listed;
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::computers::exemption::ExemptionRuling;
+use strongroom_domain::computers::life::RetiredBy;
 use strongroom_domain::policy::document::Policy;
+use strongroom_domain::reveals::many::wave::Wave;
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::identity;
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::ids::{KeyId, LogPosition, MachineId, Role, Timestamp};
 use uuid::Uuid;
 

@@ -1,7 +1,8 @@
 use proptest::prelude::*;
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::command::{Action, Command, Reveal};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::audit;
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::reveals::Reveal;
 use strongroom_store::format::record;
 use strongroom_values::ids::{KeyId, RequestId};
 use tokio::time::Instant;
@@ -109,7 +110,7 @@ fn command(through: &Node, at: Timestamp) -> Command {
 }
 
 fn last_stamp(node: &Node) -> Timestamp {
-    lookup::heads(&node.view().unwrap()).unwrap().last_stamp
+    audit::heads(&node.view().unwrap()).unwrap().last_stamp
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -11,16 +11,16 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::command::{Action, Reply};
+use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::state::features::FeatureLevel;
+use strongroom_duties::{Failure, report};
+use strongroom_replication::network::peers::describe;
 use strongroom_values::ids::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{StopReason, unexpected};
-use strongroom_duties::{Failure, report};
-use strongroom_replication::network::peers::describe;
 
 /// Between two rounds in which the leader asks the members.
 const CHECK_EVERY: Duration = Duration::from_secs(2);

@@ -6,13 +6,18 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use strongroom_domain::command::Command;
+use strongroom_domain::dispatch::Command;
+use strongroom_duties::Duties;
 use strongroom_protocol::metadata::{NOT_BEGUN_KEY, TraceId};
 use strongroom_protocol::proto::peer::{
     ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
 };
 use strongroom_protocol::proto::status_text;
+use strongroom_replication::group_commit::{Batching, COMMANDS_PER_GROUP_MAX, GroupCommit, MemoryPermit};
+use strongroom_replication::network::PeerError;
+use strongroom_replication::network::peers::{PeerClient, Peers};
 use strongroom_replication::replica::member_client;
+use strongroom_replication::types::Raft;
 use strongroom_store::format::record;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::NodeId;
@@ -22,11 +27,6 @@ use tonic::{Code, Status};
 use super::Consensus;
 use super::leader::{Attempt, COMMAND_MAX_BYTES, Committed, PROPOSE_TIMEOUT, Proposal};
 use crate::raft::error::NodeError;
-use strongroom_duties::Duties;
-use strongroom_replication::group_commit::{Batching, COMMANDS_PER_GROUP_MAX, GroupCommit, MemoryPermit};
-use strongroom_replication::network::PeerError;
-use strongroom_replication::network::peers::{PeerClient, Peers};
-use strongroom_replication::types::Raft;
 
 /// A command that another node forwarded.
 pub struct Forwarded {

@@ -1,6 +1,8 @@
 use futures_util::future::join_all;
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::command::{Action, Command, Escrow, Reply, SetPolicy};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use strongroom_values::ids::{KeyId, RequestId};
 use strongroom_values::sealed::{Fingerprint, Sealed};

@@ -12,8 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::command::{Answer, Command, Reply};
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::dispatch::{Answer, Command, Reply};
+use strongroom_replication::group_commit::{Batching, MemoryPermit};
+use strongroom_replication::sequencer::WriteError;
 use strongroom_store::format::record;
 use strongroom_values::ids::{LogPosition, NodeId};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -25,8 +27,6 @@ use super::log_writer::Undecided;
 use crate::metrics::ProposalOutcome;
 use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::error::NodeError;
-use strongroom_replication::group_commit::{Batching, MemoryPermit};
-use strongroom_replication::sequencer::WriteError;
 
 /// Longest a proposal waits for a quorum. It is longer than an election with the default timing
 /// ([`RaftSettings::leaderless_ms`](strongroom_config::RaftSettings::leaderless_ms)), and shorter than a client's

@@ -1,5 +1,6 @@
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::command::{Action, Command, Reveal};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::reveals::Reveal;
 use strongroom_values::ids::{Identity, KeyId, RequestId};
 use uuid::Uuid;
 

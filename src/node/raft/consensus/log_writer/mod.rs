@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
-use strongroom_domain::command::{Answer, Command};
+use strongroom_domain::dispatch::{Answer, Command};
 use strongroom_domain::state::StateError;
+use strongroom_replication::Replica;
+use strongroom_replication::group_commit::{Batched, GroupCommit};
+use strongroom_replication::sequencer::{Draft, WriteError};
+use strongroom_replication::storage::blocking::run_blocking;
 use strongroom_store::StoreError;
 use strongroom_values::ids::LogPosition;
 
 use super::Committed;
 use super::decide::{Rules, decide_by};
 use super::keyring::KeyringCache;
-use strongroom_replication::Replica;
-use strongroom_replication::group_commit::{Batched, GroupCommit};
-use strongroom_replication::sequencer::{Draft, WriteError};
-use strongroom_replication::storage::blocking::run_blocking;
 
 /// Most machines that a batch may concern if it is decided on a runtime thread. That is a full group of escrows,
 /// and takes a few milliseconds. The other runtime threads go on meanwhile.

@@ -1,7 +1,9 @@
 use strongroom_client::{Client, Deposit};
-use strongroom_domain::command::correction::{Correction, REFILED_PER_ENTRY_MAX};
-use strongroom_domain::command::{Action, Command, Reply, SetPolicy};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
+use strongroom_domain::policy::commands::SetPolicy;
+use strongroom_domain::{cluster, keys, policy};
 use strongroom_values::ids::{Identity, KeyId, MachineId, Role};
 use strongroom_values::secrets::SecretKind;
 
@@ -37,7 +39,7 @@ fn by_officer(node: &Node, action: Action) -> Command {
 
 /// The machine of a stored key, which must open there.
 fn machine_of(node: &Node, id: KeyId) -> MachineId {
-    let key = lookup::key(&node.view().unwrap(), id).unwrap().unwrap();
+    let key = keys::key(&node.view().unwrap(), id).unwrap().unwrap();
     node.keyring().unwrap().check_kept(&key).unwrap();
     key.machine
 }
@@ -70,7 +72,7 @@ async fn a_sealer_stops_at_a_full_entry_and_at_a_key_that_does_not_open() {
     let running = one_node(&fixture).await;
     let id = escrow(&fixture.client("importer", &[1]), "PC-1", 0).await;
     let view = running.node.view().unwrap();
-    let (key, keyring) = (lookup::key(&view, id).unwrap().unwrap(), lookup::keyring(&view).unwrap().unwrap());
+    let (key, keyring) = (keys::key(&view, id).unwrap().unwrap(), cluster::keyring(&view).unwrap().unwrap());
     drop(view);
     let keyrings = running.node.keyring_cache();
 
@@ -97,7 +99,7 @@ async fn the_leader_joins_two_computers_once_the_policy_says_that_their_domains_
         [escrow(&importer, "pc-1.corp.example", 1).await, escrow(&importer, "pc-1.lab.example", 2).await];
     assert_ne!(machine_of(node, keys[0]), machine_of(node, keys[1]));
     let policy = r#"{"domains": {"corp.example": "CORP", "lab.example": "CORP"}}"#.to_owned();
-    let replaces = lookup::policy_version(&node.view().unwrap()).unwrap();
+    let replaces = policy::policy_version(&node.view().unwrap()).unwrap();
     let committed = node.propose(&by_officer(node, Action::SetPolicy(SetPolicy { policy, replaces }))).await;
     assert!(matches!(committed.unwrap().reply, Reply::PolicySet { .. }));
     until("they are joined", || machine_of(node, keys[0]) == machine_of(node, keys[1])).await;

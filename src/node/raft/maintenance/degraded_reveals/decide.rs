@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
-use strongroom_domain::access::disclosure::RevealRequest;
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::audit::journal::degraded::{self, DegradedOutcome, PendingEntries, Situation};
-use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
-use strongroom_domain::command::{Action, Command, Reveal};
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::decide::RevealRequest;
+use strongroom_domain::reveals::journal::degraded::{self, DegradedOutcome, PendingEntries, Situation};
+use strongroom_domain::reveals::journal::{JournalEntry, JournalEvent};
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::RequestId;

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::disk::journal::OWN_ENTRIES_MAX;
-use strongroom_domain::audit::journal::many::JOURNALLED_MAX;
+use strongroom_domain::reveals::journal::many::JOURNALLED_MAX;
 use strongroom_values::ids::{Invalid, NodeId};
 use tokio::time::Instant;
+
+use crate::disk::journal::OWN_ENTRIES_MAX;
 
 /// Most new entries from one node in a [`PERIOD`]: a full journal.
 const ENTRIES_MAX: usize = OWN_ENTRIES_MAX + JOURNALLED_MAX;

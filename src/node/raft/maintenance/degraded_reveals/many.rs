@@ -1,9 +1,9 @@
 //! Requests for many keys, and their pages, while there is no quorum.
 
-use strongroom_domain::access::approvals::many::ManyRequest;
-use strongroom_domain::audit::journal::degraded::Situation;
-use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
-use strongroom_domain::command::{Action, Command};
+use strongroom_domain::dispatch::{Action, Command};
+use strongroom_domain::reveals::journal::degraded::Situation;
+use strongroom_domain::reveals::journal::{JournalEntry, JournalEvent};
+use strongroom_domain::reveals::many::ManyRequest;
 use strongroom_store::view::View;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;

@@ -32,15 +32,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::disk::journal::{Journal, JournalStats};
 use futures_util::future::join_all;
-use strongroom_domain::access::approvals::reveal::Approval;
-use strongroom_domain::apply::check_entry;
-pub use strongroom_domain::audit::journal::degraded::DegradedOutcome;
-use strongroom_domain::audit::journal::many::HeldLists;
-use strongroom_domain::audit::journal::{JournalEntry, approvals};
-use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::reports::lookup;
+use strongroom_domain::approvals::reveal::Approval;
+use strongroom_domain::cluster;
+use strongroom_domain::dispatch::{Action, Reply};
+pub use strongroom_domain::reveals::journal::degraded::DegradedOutcome;
+use strongroom_domain::reveals::journal::many::HeldLists;
+use strongroom_domain::reveals::journal::reconcile;
+use strongroom_domain::reveals::journal::{self, JournalEntry};
+use strongroom_duties::Next;
 use strongroom_protocol::proto::peer::KeepJournalRequest;
 use strongroom_store::format;
 use strongroom_util::task::spawn_blocking;
@@ -48,10 +48,10 @@ use strongroom_values::ids::{Invalid, NodeId, RequestId};
 use tokio::time::{Instant, timeout};
 
 use self::handover_quota::HandoverQuota;
+use crate::disk::journal::{Journal, JournalStats};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{now, unexpected};
-use strongroom_duties::Next;
 
 /// Longest that a reveal waits for peers to store its entry. A client waits about three seconds for a node,
 /// and most of that was spent on waiting for a quorum.
@@ -107,7 +107,7 @@ impl DegradedReveals {
     /// Whether the request for this approval is in the journal of this node, and so was made
     /// without a quorum.
     pub fn was_asked(&self, approval: RequestId) -> bool {
-        approvals::asked_for(&self.journal.own(), approval).is_some()
+        journal::approvals::asked_for(&self.journal.own(), approval).is_some()
     }
 
     /// The requests for approval in this node's journal that can still be approved or used; none
@@ -120,7 +120,7 @@ impl DegradedReveals {
             return Ok(Vec::new());
         }
         let (own, view) = (self.journal.own(), self.consensus.view()?);
-        Ok(approvals::open_approvals(&view, &own, now())?)
+        Ok(journal::approvals::open_approvals(&view, &own, now())?)
     }
 
     /// Stores journal entries from `sender` that are not recorded yet. They are on the disk when
@@ -158,7 +158,7 @@ impl DegradedReveals {
 
     fn store_copies(&self, sender: NodeId, entries: Vec<JournalEntry>) -> Result<(), NodeError> {
         let view = self.consensus.view()?;
-        let Some(cluster) = lookup::cluster(&view)? else {
+        let Some(cluster) = cluster::cluster(&view)? else {
             return Err(Invalid::new(
                 "entries",
                 "This node cannot store audit records for other nodes, because it has not joined a cluster \
@@ -168,7 +168,7 @@ impl DegradedReveals {
         };
         let deciders: BTreeSet<NodeId> = entries.iter().map(|entry| entry.what.source().node).collect();
         for id in deciders.iter().copied().chain([sender]) {
-            if lookup::node(&view, id)?.is_none() {
+            if cluster::node(&view, id)?.is_none() {
                 let why = format!(
                     "The audit records are refused, because node {id} was never a member of this cluster. \
                      Check which cluster the sending node belongs to."
@@ -181,7 +181,7 @@ impl DegradedReveals {
         // removed nodes only.
         if !is_member {
             for id in deciders.into_iter().filter(|id| *id != sender) {
-                if !lookup::has_departed(&view, id)? {
+                if !cluster::has_departed(&view, id)? {
                     let why = format!(
                         "A removed node may not send the audit records of node {id}, which is still a \
                          member and sends them itself."
@@ -192,8 +192,8 @@ impl DegradedReveals {
         }
         let mut waiting = Vec::new();
         for entry in entries {
-            let is_recorded = self.has_valid_state() && lookup::reconciled(&view, &entry)?.is_some();
-            match check_entry(&entry, &cluster.name) {
+            let is_recorded = self.has_valid_state() && journal::reconciled(&view, &entry)?.is_some();
+            match reconcile::check(&entry, &cluster.name) {
                 Ok(()) if is_recorded => {}
                 Ok(()) => waiting.push(entry),
                 // Apply would refuse the entry each time, so it would wait for ever.
@@ -273,7 +273,7 @@ impl DegradedReveals {
         let (view, journal) = (self.consensus.view()?, self.journal.clone());
         let drop_recorded = move || {
             // An entry whose record cannot be read stays.
-            let is_recorded = |entry: &JournalEntry| matches!(lookup::reconciled(&view, entry), Ok(Some(_)));
+            let is_recorded = |entry: &JournalEntry| matches!(journal::reconciled(&view, entry), Ok(Some(_)));
             journal.forget(is_recorded)
         };
         Ok(spawn_blocking(drop_recorded).await.map_err(|_| stopping())??)
@@ -355,9 +355,9 @@ impl JournalReconciler {
         let applied = consensus.applied();
         if applied != self.compared_index {
             let view = consensus.view()?;
-            self.is_forked |= lookup::is_put_back(&view, &journal.last())?;
+            self.is_forked |= journal::is_put_back(&view, &journal.last())?;
             for entry in journal.own() {
-                self.is_forked |= lookup::is_displaced(&view, &entry)?;
+                self.is_forked |= journal::is_displaced(&view, &entry)?;
             }
             self.compared_index = applied;
         }

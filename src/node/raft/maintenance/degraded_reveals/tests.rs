@@ -1,5 +1,5 @@
-use strongroom_domain::access::credentials::source::RecordedSource;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
+use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::reveals::journal::{self, DegradedReveal, JournalEvent, Knowledge};
 use strongroom_values::ids::{JournalPlace, KeyId, LogPosition, Timestamp};
 use uuid::Uuid;
 
@@ -43,7 +43,7 @@ async fn a_node_stores_only_valid_journal_entries_of_members() {
     node.maintenance.degraded_reveals.keep_journal(1, &request(&[&blank, &valid])).await.unwrap();
     let kept = node.maintenance.degraded_reveals.journal.told();
     assert!(!kept.contains(&blank), "it could never be recorded, and would wait for ever");
-    let record = lookup::reconciled(&node.view().unwrap(), &valid).unwrap();
+    let record = journal::reconciled(&node.view().unwrap(), &valid).unwrap();
     assert!(kept.contains(&valid) || record.is_some());
 
     let unknown = decided_by(9, 3, "lost PIN");

@@ -1,7 +1,7 @@
 //! The side of the successor: it commits what it lacks.
 
 use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::command::SalvagedKey;
+use strongroom_domain::salvage::keys::SalvagedKey;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::proto::peer::{HandOverRequest, HandOverResponse};
 use strongroom_protocol::tls::PeerCertificate;

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::disk::journal::Journal;
-use crate::disk::remains::Remains;
 use bytes::Bytes;
-use strongroom_domain::audit::journal::JournalEntry;
-use strongroom_domain::command::SalvagedKey;
+use strongroom_domain::reveals::journal::JournalEntry;
+use strongroom_domain::salvage::keys::SalvagedKey;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
+use strongroom_duties::{Failure, report};
 use strongroom_protocol::proto::peer::HandOverRequest;
 use strongroom_store::StoreError;
 use strongroom_store::format::record;
@@ -18,13 +17,14 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::failed;
+use crate::disk::journal::Journal;
+use crate::disk::remains::Remains;
 use crate::raft::admission::succession::{Kin, Successor};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
 use crate::raft::salvage::disk::Disk;
 use crate::raft::salvage::merge::in_entries;
-use strongroom_duties::{Failure, report};
 
 /// Between two looks at whether anything waits to be handed over.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

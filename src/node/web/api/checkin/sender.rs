@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::BASE64;
-use strongroom_domain::access::credentials::source::Credential;
+use strongroom_domain::callers::source::Credential;
 use strongroom_protocol::tls::ForeignDevice;
 use strongroom_values::ids::{DeviceId, Identity, MachineId, Role};
 use strongroom_values::secret::Secret;

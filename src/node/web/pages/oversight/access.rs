@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
-use strongroom_domain::access::credentials::invitations::PROFILE_ROLES;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::people::invitations::PROFILE_ROLES;
 use strongroom_protocol::proto::{AccessList, Invitation};
 use strongroom_values::ids::{Identity, Role, Timestamp};
 

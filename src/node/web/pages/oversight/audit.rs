@@ -2,9 +2,9 @@
 
 use askama::Template;
 use serde_json::Value;
-use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::records::reason::Reason;
 use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::callers::denial::DenialCause;
+use strongroom_domain::callers::reason::Reason;
 use strongroom_protocol::wording;
 use strongroom_values::ids::{Identity, Role, Timestamp};
 
@@ -236,7 +236,7 @@ mod tests {
     use crate::web::pages::texts::TEXTS;
 
     fn golden() -> Vec<RecordAnswer> {
-        let lines = include_str!("../../../../domain/audit/testdata/export.jsonl").lines();
+        let lines = include_str!("../../../../domain/trail/testdata/export.jsonl").lines();
         let stored = lines.map(|line| AuditLine { line: line.to_owned(), ..AuditLine::default() });
         stored.map(|stored| RecordAnswer::of(&stored).expect("a golden record")).collect()
     }

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 
 use askama::Template;
 use data_encoding::BASE64;
-use strongroom_domain::access::credentials::enrolment::{DEVICES_PER_KEY_MAX, KEY_DAYS_MAX};
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::enrolment::{DEVICES_PER_KEY_MAX, KEY_DAYS_MAX};
 use strongroom_protocol::proto::{EnrolmentKeyFacts, ListRefusalsResponse};
 use strongroom_values::ids::{Invalid, MachineId};
 use strongroom_values::order::Order as _;

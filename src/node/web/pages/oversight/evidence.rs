@@ -3,9 +3,9 @@
 
 use askama::Template;
 use data_encoding::BASE64;
-use strongroom_domain::audit::evidence::{BoundedList, HeldExemption, ListedRecord, Period, TextTime};
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::reports::census::BY_URGENCY;
+use strongroom_domain::trail::evidence::{BoundedList, HeldExemption, ListedRecord, Period, TextTime};
 use strongroom_protocol::proto::AuditLine;
 use strongroom_protocol::signed::evidence::EvidenceFile;
 use strongroom_util::shell;

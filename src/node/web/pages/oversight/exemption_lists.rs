@@ -2,7 +2,7 @@
 
 use askama::Template;
 use futures_util::FutureExt as _;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::Exemption;
 
 use super::answer;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use askama::Template;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::reports::waiting::WAITING_REPORTED_MAX;
 use strongroom_protocol::proto::{Exemption, ListExemptionsResponse};
 use strongroom_values::order::Order as _;

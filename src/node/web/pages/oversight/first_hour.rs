@@ -1,7 +1,7 @@
 //! The pages that bring computers into the cluster: "Add computers", and the move from MBAM.
 
 use askama::Template;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::reports::ReportKind;
 
 use super::answer;

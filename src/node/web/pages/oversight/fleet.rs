@@ -5,7 +5,7 @@ use std::time::Duration;
 use askama::Template;
 use strongroom_domain::reports::Condition;
 use strongroom_domain::reports::census::LineOrder;
-use strongroom_domain::reports::search::term::is_recovery_key;
+use strongroom_domain::search::term::is_recovery_key;
 use strongroom_protocol::proto::RevealWave;
 use strongroom_values::words::{FindingKind, ReasonKind, Status};
 

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use askama::Template;
-use strongroom_domain::access::approvals as rules;
-use strongroom_domain::access::approvals::request::{Request, RequestedAction};
+use strongroom_domain::approvals::{self, Request, RequestedAction};
 use strongroom_protocol::proto::{GuardedRequest, RequestedMachine};
 use strongroom_values::ids::{Identity, Timestamp};
 use tokio::time::timeout;
@@ -143,6 +142,6 @@ impl PageRequest {
 
     /// Whether two-person control is on.
     pub(super) fn is_controlled(&self) -> Result<bool, ServiceError> {
-        Ok(rules::is_on(&self.service().node.view()?)?)
+        Ok(approvals::is_on(&self.service().node.view()?)?)
     }
 }

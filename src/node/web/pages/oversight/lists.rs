@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_values::ids::{Invalid, MachineId};
 
 use super::{answer, or_problem};

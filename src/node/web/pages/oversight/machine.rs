@@ -1,10 +1,9 @@
 //! The page of one computer.
 
-use crate::key_cause::Step;
 use askama::Template;
-use strongroom_domain::access::records::reason::{Problem, Reason};
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::reason::{Problem, Reason};
 use strongroom_domain::compliance::mode::ModeDecision;
-use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
 use strongroom_util::shell;
 use strongroom_values::ids::UserName;
@@ -12,6 +11,7 @@ use strongroom_values::words::{ReasonKind, Status};
 
 use super::assignments::AssignmentRow;
 use super::{answer, confirm, or_problem};
+use crate::key_cause::Step;
 use crate::service::ServiceError;
 use crate::web::oversight::audit::{self, TrailAnswer};
 use crate::web::oversight::machine::{self, KeptKeyAnswer, MachineAnswer, VolumeAnswer};

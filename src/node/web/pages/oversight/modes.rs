@@ -324,7 +324,8 @@ fn texts_of(mode: AgentMode) -> (&'static str, &'static str) {
 
 #[cfg(test)]
 mod tests {
-    use super::AgentMode::*;
+    use strongroom_domain::compliance::mode::AgentMode::*;
+
     use super::*;
 
     #[test]

@@ -1,7 +1,7 @@
 //! The page of one person.
 
 use askama::Template;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::PersonFacts;
 
 use super::assignments::AssignmentRow;

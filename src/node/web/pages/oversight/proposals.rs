@@ -1,7 +1,7 @@
 //! The page on which an officer reviews the users whom imports propose, and confirms the selected ones.
 
 use askama::Template;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
 use strongroom_protocol::proto::{AssignmentFacts, Proposal, UnassignedMachine};
 
 use super::answer;

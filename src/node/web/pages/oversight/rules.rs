@@ -2,8 +2,8 @@
 
 use askama::Template;
 use serde_json::Value;
+use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::mode::AgentMode;
-use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_values::ids::Invalid;
 use strongroom_values::secrets::SecretKind;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use serde_json::{Value, json};
-use strongroom_domain::machines::reported::Code;
+use strongroom_domain::computers::reported::Code;
 use strongroom_domain::policy::document::LAPSE_DAYS_DEFAULT;
 use strongroom_domain::policy::patterns::is_of_people;
 use strongroom_domain::policy::retention::PURGE_AFTER_DAYS_DEFAULT;

@@ -1,8 +1,8 @@
 //! The page of the computers whose current key goes to nobody. After a restore, an officer resumes the suspended ties here.
 
 use askama::Template;
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::callers::Operation;
+use strongroom_domain::callers::reason::Reason;
 use strongroom_protocol::proto::UnassignedMachine;
 
 use super::{answer, confirm};

@@ -1,8 +1,9 @@
 //! Limits that ask, refusals that become requests, and blocks that are lifted.
 
-use strongroom_domain::access::approvals::REVEALS_PER_DAY;
-use strongroom_domain::access::disclosure::DENIALS_PER_HOUR_MAX;
-use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::approvals;
+use strongroom_domain::callers::denial::DENIALS_PER_HOUR_MAX;
+use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::policy::document::REVEALS_PER_DAY;
 
 use super::*;
 
@@ -16,7 +17,7 @@ fn for_user(name: &str) -> Reveal {
 
 impl Fleet {
     fn overruled(&self) -> Vec<Option<Denial>> {
-        let open = lookup::approvals(&self.replica.state, self.now).unwrap();
+        let open = approvals::open_reveals(&self.replica.state, self.now).unwrap();
         open.iter().map(|own| own.overruled).collect()
     }
 }

@@ -1,13 +1,14 @@
 //! The way from a refusal to the key: through an approver, who may also make the tie.
 
-use strongroom_domain::access::approvals::briefing::Briefing;
-use strongroom_domain::access::approvals::reveal::END_USER_REQUESTS_MAX;
-use strongroom_domain::access::approvals::unlisted::key_meant_by;
-use strongroom_domain::access::records::reason::Reason;
-use strongroom_domain::audit::journal::degraded::{
+use strongroom_domain::approvals;
+use strongroom_domain::approvals::reveal::END_USER_REQUESTS_MAX;
+use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::reveals::briefing::Briefing;
+use strongroom_domain::reveals::journal::degraded::{
     DegradedOutcome, PendingEntries, Situation, judge_approval, judge_reveal,
 };
-use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
+use strongroom_domain::reveals::journal::{JournalEntry, JournalEvent};
+use strongroom_domain::reveals::unlisted::key_meant_by;
 use strongroom_values::ids::JournalPlace;
 
 use super::*;
@@ -43,7 +44,7 @@ fn adas_pc() -> Fleet {
 
 impl Fleet {
     fn briefing(&self, request: RequestId, Staff(approver, _): &Staff) -> Briefing {
-        let request = lookup::approval(&self.replica.state, request).unwrap().unwrap();
+        let request = approvals::reveal_request(&self.replica.state, request).unwrap().unwrap();
         Briefing::of(&self.replica.state, &request, approver, self.now).unwrap()
     }
 }
@@ -106,7 +107,7 @@ fn the_approver_sees_the_claims_and_confirming_hands_the_computer_over() {
         fleet.does(&lead(), confirm(asked));
         assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![1]));
         fleet.does(&by, Action::Reveal(asking(1, name)));
-        assert!(lookup::approvals(&fleet.replica.state, fleet.now).unwrap().is_empty());
+        assert!(approvals::open_reveals(&fleet.replica.state, fleet.now).unwrap().is_empty());
         fleet.rotate(&self_named("PC-1", 1), 2);
         assert_eq!(fleet.keys_for(BEN, [2]), [2]);
     }

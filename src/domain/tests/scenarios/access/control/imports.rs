@@ -2,9 +2,11 @@
 
 use std::ops::Range;
 
-use strongroom_domain::access::approvals::USER_CHANGES_PER_DAY;
-use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::approvals::request;
+use strongroom_domain::computers::names::labels::{self, MachineLabel};
+use strongroom_domain::import_log::limit::USER_CHANGES_PER_DAY;
 use strongroom_domain::testing::plain;
+use strongroom_domain::{keys, policy};
 use strongroom_values::deposit::{Renaming, RowNotes};
 
 use super::*;
@@ -62,7 +64,7 @@ fn an_import_changes_many_users_only_with_a_second_person() {
     let listed = fleet.queue()[0].listed(&fleet.replica.state, None, 99).unwrap();
     assert_eq!(listed.len() as u64, 130 - USER_CHANGES_PER_DAY);
     let (added, ended) = ([user(r"CORP\new-100")].into(), [user(r"CORP\old-100")].into());
-    assert_eq!(listed[0].users, approvals::request::UserChange { added, ended, other: [].into() });
+    assert_eq!(listed[0].users, request::UserChange { added, ended, other: [].into() });
 
     fleet.does(&bob(), grant(request));
     assert!(request_in(&fleet.import_owners(100..101, "eve").1).is_some(), "Bob has seen another user");
@@ -280,7 +282,7 @@ impl Fleet {
     /// How many of the 130 owners get the first key of their machines.
     fn served(&self) -> usize {
         let has_first = |number: &u32| {
-            let key = lookup::key(&self.replica.state, key_id((FIRST_KEY + number).into())).unwrap().unwrap();
+            let key = keys::key(&self.replica.state, key_id((FIRST_KEY + number).into())).unwrap().unwrap();
             key.fingerprint.0[..4] == number.to_be_bytes()
                 && self.serves(&format!(r"CORP\old-{number}"), *number)
         };
@@ -329,7 +331,7 @@ fn an_import_renames_many_machines_only_with_a_second_person() {
     let notes = RowNotes { rename: Renaming::Now, ..RowNotes::default() };
     let rename = |fleet: &mut Fleet| {
         let request = fleet.import_each(notes, |escrow| escrow.machine = id(&format!("X{}", escrow.machine)));
-        let machine_of = |number| lookup::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine;
+        let machine_of = |number| keys::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine;
         (request, [1_099, 1_100].map(machine_of))
     };
     let (request, names) = rename(&mut fleet);
@@ -385,7 +387,7 @@ fn an_import_changes_the_links_of_many_users_only_with_a_second_person() {
 
 #[test]
 fn an_import_takes_many_machines_from_a_group_only_with_a_second_person() {
-    use strongroom_domain::access::records::labels::MachineLabel;
+    use labels::MachineLabel;
 
     let by_unit = |place: &str| {
         let label = |number| {
@@ -406,7 +408,7 @@ fn an_import_takes_many_machines_from_a_group_only_with_a_second_person() {
         fleet.does(&ann(), require(true));
         let in_berlin = |fleet: &Fleet| {
             let members =
-                Scope::new(["berlin"]).unwrap().members(&lookup::policy(&fleet.replica.state).unwrap());
+                Scope::new(["berlin"]).unwrap().members(&policy::policy(&fleet.replica.state).unwrap());
             (0..130)
                 .filter(|number| members.has(&fleet.replica.state, &id(&format!("WS-{number}"))).unwrap())
                 .count()

@@ -1,16 +1,16 @@
 //! Accounts that an import calls disabled.
 
-use strongroom_domain::access::credentials::invitations::ProfileRecord;
-use strongroom_domain::access::disclosure::reason_for;
-use strongroom_domain::access::people::accounts::{
-    AccessFinder, AccountStatus, DirectoryRun, ImportedAccount, enabled_in,
-};
-use strongroom_domain::access::people::leavers::{
+use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::directory::lookup::{AccessFinder, DirectoryRun, enabled_in};
+use strongroom_domain::people::accounts::{AccountStatus, ImportedAccount};
+use strongroom_domain::people::invitations::ProfileRecord;
+use strongroom_domain::people::leavers::{
     Disabled, FormerHolder, blocks_caller, blocks_sign_in, blocks_staff,
 };
-use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::reveals::decide::reason_for;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::keyed::KeyedRow as _;
+use strongroom_domain::{audit, keys, people};
 
 use super::*;
 
@@ -48,7 +48,7 @@ impl Fleet {
 
     fn reason_of_first_key(&self, name: &str) -> Reason {
         let state = &self.replica.state;
-        let key = lookup::key(state, key_id(1)).unwrap().unwrap();
+        let key = keys::key(state, key_id(1)).unwrap().unwrap();
         reason_for(state, &key, &user(name), self.now).unwrap()
     }
 
@@ -94,9 +94,7 @@ fn a_row_that_renames_a_person_keeps_the_replaced_name_as_a_former_one() {
     let (mut fleet, married) = (with_ada(), r"CORP\ada.lee");
     let renamed = ImportedAccount { is_renamed: true, ..row(&[UPN, married, SID], AccountStatus::ENABLED) };
     fleet.does(&directory(), import_of(vec![renamed]));
-    let person = strongroom_domain::access::people::Person::named(&fleet.replica.state, &user(married))
-        .unwrap()
-        .unwrap();
+    let person = people::Person::named(&fleet.replica.state, &user(married)).unwrap().unwrap();
     let former = Vec::from_iter(person.names.iter().filter(|entry| entry.until.is_some()));
     assert!(matches!(former[..], [entry] if entry.name == user(ADA)), "{former:?}");
     assert_eq!(fleet.gets(married), [1]);
@@ -130,9 +128,9 @@ fn an_account_is_listed_from_its_first_sign_in() {
 fn a_repeated_import_writes_no_record() {
     let mut fleet = with_ada();
     fleet.import_account(&[UPN, ADA, SID], false);
-    let head = lookup::heads(&fleet.replica.state).unwrap().audit;
+    let head = audit::heads(&fleet.replica.state).unwrap().audit;
     fleet.import_account(&[UPN, ADA, SID], false);
-    assert_eq!(lookup::heads(&fleet.replica.state).unwrap().audit, head);
+    assert_eq!(audit::heads(&fleet.replica.state).unwrap().audit, head);
 }
 
 #[test]

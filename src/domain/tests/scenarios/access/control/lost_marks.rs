@@ -1,7 +1,7 @@
 //! Disabled accounts after a restore and a salvage.
 
-use strongroom_domain::access::people::accounts::AccountStatus;
-use strongroom_domain::access::people::leavers::{FormerHolder, blocks_sign_in, blocks_staff};
+use strongroom_domain::people::accounts::AccountStatus;
+use strongroom_domain::people::leavers::{FormerHolder, blocks_sign_in, blocks_staff};
 use strongroom_domain::state::RowsExt as _;
 
 use super::leavers::{SID, UPN, directory, import_of, row, with_ada};

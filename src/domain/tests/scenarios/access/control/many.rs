@@ -1,20 +1,19 @@
 //! Many keys with one approval. Ann is the desk.
 
-use strongroom_domain::access::approvals::many::select::{self, Filter};
-use strongroom_domain::access::approvals::many::{
-    AskMany, ManyRequest, Omission, PAGE_KEYS_MAX, Page, RevealMany,
-};
-use strongroom_domain::access::credentials::source::Source;
-use strongroom_domain::access::disclosure::wave::{self, Wave};
-use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::audit::context::approver_of;
-use strongroom_domain::audit::journal::JournalEntry;
-use strongroom_domain::audit::journal::degraded::{
+use strongroom_domain::callers::source::Source;
+use strongroom_domain::computers::devices::agent_record::RecoveryCause;
+use strongroom_domain::computers::reported::agent::AgentReport;
+use strongroom_domain::policy;
+use strongroom_domain::reveals::journal::JournalEntry;
+use strongroom_domain::reveals::journal::degraded::{
     DegradedOutcome, PendingEntries, Situation, judge_decision,
 };
-use strongroom_domain::audit::journal::many::HeldLists;
-use strongroom_domain::compliance::agent::AgentReport;
-use strongroom_domain::compliance::agent_record::RecoveryCause;
+use strongroom_domain::reveals::journal::many::HeldLists;
+use strongroom_domain::reveals::many::select::{self, Filter};
+use strongroom_domain::reveals::many::wave::{self, Wave};
+use strongroom_domain::reveals::many::{AskMany, ManyRequest, Omission, PAGE_KEYS_MAX, Page, RevealMany};
+use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::context::approver_of;
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::ids::JournalPlace;
 
@@ -233,7 +232,7 @@ fn the_scopes_of_desk_and_approver_hold() {
     fleet.is_refused(&bob(), grant(request), "the policy does not list");
     fleet.does(&staff(Role::HelpdeskAdvanced, "bob"), grant(request));
 
-    let (state, policy) = (&fleet.replica.state, lookup::policy(&fleet.replica.state).unwrap());
+    let (state, policy) = (&fleet.replica.state, policy::policy(&fleet.replica.state).unwrap());
     let members = scope.members(&policy);
     assert_eq!(
         ["PC-1", "PC-2"].map(|name| select::named(state, &members, name).unwrap()),

@@ -12,22 +12,26 @@ mod search;
 mod sources;
 mod table;
 
-use strongroom_domain::access::approvals;
-use strongroom_domain::access::approvals::request::{REQUESTS_OF_ONE_MAX, Request, purge_asked_by};
-use strongroom_domain::access::approvals::reveal::DecideApproval;
-use strongroom_domain::access::credentials::invitations::{InvitationAction, Invitee, ProfileRecord};
-use strongroom_domain::access::credentials::scope::Scope;
-use strongroom_domain::access::credentials::setup::{SETUP_INVITATION_HOURS, profiles_of_setup};
-use strongroom_domain::access::credentials::source::{Credential, Source};
-use strongroom_domain::access::records::denial::Denial;
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::approvals::request::REQUESTS_OF_ONE_MAX;
+use strongroom_domain::approvals::{self, Request};
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::callers::invitee::Invitee;
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::callers::source::{Credential, Source};
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::command::{Action, Answer, Command};
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::corrections::erase::purge_asked_by;
+use strongroom_domain::dispatch::{Action, Answer, Command};
+use strongroom_domain::people::invitations::{InvitationAction, ProfileRecord};
+use strongroom_domain::people::setup::{SETUP_INVITATION_HOURS, profiles_of_setup};
+use strongroom_domain::reveals::approval::DecideApproval;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::SameBytes;
+use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::{keys, policy, salvage};
 use strongroom_values::ids::LogPosition;
 
 use super::*;
@@ -150,7 +154,7 @@ impl Fleet {
     }
 
     fn policy(&self, policy: &str) -> Action {
-        let replaces = lookup::policy_version(&self.replica.state).unwrap();
+        let replaces = policy::policy_version(&self.replica.state).unwrap();
         Action::SetPolicy(SetPolicy { policy: policy.to_owned(), replaces })
     }
 
@@ -174,7 +178,7 @@ impl Fleet {
     }
 
     fn has_key(&self, number: u128) -> bool {
-        lookup::key(&self.replica.state, key_id(number)).unwrap().is_some()
+        keys::key(&self.replica.state, key_id(number)).unwrap().is_some()
     }
 
     /// Retires machines PC-1 and so on, each with the key of its number, long enough ago for a purge.
@@ -367,18 +371,13 @@ fn the_profile_of_setup_is_no_way_around_the_control() {
     fleet.invite(&admin, 3, person("puppet", &[Role::Officer]));
     let puppet = fleet.waits(&holder(), redeem(3, 3, ""));
     fleet.is_refused(&ann(), grant(puppet), "only root");
-    let change = strongroom_domain::salvage::Change::ProfileReplaced(Box::new(ProfileRecord {
+    let change = salvage::Change::ProfileReplaced(Box::new(ProfileRecord {
         roles: vec![Role::Officer],
         since: fleet.now,
         ..left[0].clone()
     }));
-    let changes = vec![strongroom_domain::salvage::LostChange {
-        origin: None,
-        at: fleet.now,
-        by: None,
-        change,
-        first_seen: None,
-    }];
+    let changes =
+        vec![salvage::LostChange { origin: None, at: fleet.now, by: None, change, first_seen: None }];
     fleet.does(&ann(), Action::SalvageChanges { changes, is_handed_over: false });
     fleet.is_refused(&admin, grant(anns), "cannot act as an approver");
     let admins = fleet.waits(&admin, require(false));
@@ -428,8 +427,7 @@ fn the_control_comes_back_by_salvage_unless_it_was_switched_since() {
     let backup = fleet.replica.state.clone();
     fleet.does(&ann(), require(true));
     let lost = std::mem::replace(&mut fleet.replica.state, backup);
-    let changes =
-        Vec::from_iter(strongroom_domain::salvage::ChangeReader::all(&lost).flat_map(Result::unwrap));
+    let changes = Vec::from_iter(salvage::ChangeReader::all(&lost).flat_map(Result::unwrap));
     let salvage = Action::SalvageChanges { changes, is_handed_over: false };
     fleet.does(&bob(), salvage.clone());
     assert!(approvals::is_on(&fleet.replica.state).unwrap());

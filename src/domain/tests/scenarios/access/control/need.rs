@@ -1,6 +1,7 @@
 //! A key keeps its need for approval, also with the control off.
 
-use strongroom_domain::access::records::key_past::KeyPast;
+use strongroom_domain::keys::past::KeyPast;
+use strongroom_domain::{keys, salvage};
 
 use super::*;
 
@@ -94,8 +95,9 @@ fn a_merge_that_pushes_a_former_user_out_keeps_her_need() {
 
 #[test]
 fn a_lost_ending_with_a_false_time_keeps_the_need() {
-    use strongroom_domain::access::records::assignments::{Assignment, EndCause};
+    use strongroom_domain::callers::reason::EndCause;
     use strongroom_domain::salvage::{Change, LostChange};
+    use strongroom_domain::ties::assignments::Assignment;
 
     let mut fleet = guarded();
     let end = Some((Timestamp(1), EndCause::Removed));
@@ -123,16 +125,12 @@ fn a_salvaged_key_keeps_the_need_whose_cause_the_cluster_has_lost() {
     assert_eq!(all.map(|key| fleet.needs_approval(key)), [true, true, true, true, false]);
 
     let disk = std::mem::replace(&mut fleet.replica.state, backup);
-    let keys = all.map(|number| lookup::key(&disk, key_id(number)).unwrap().unwrap());
-    let logged =
-        |key| strongroom_domain::salvage::need_of_logged(&fleet.replica.state, key).unwrap().is_some();
+    let keys = all.map(|number| keys::key(&disk, key_id(number)).unwrap().unwrap());
+    let logged = |key| salvage::need_of_logged(&fleet.replica.state, key).unwrap().is_some();
     assert_eq!([&keys[1], &keys[4]].map(logged), [false, true], "nobody knows the user of a new machine");
-    let needs = strongroom_domain::salvage::needs_of(&disk, &keys).unwrap();
+    let needs = salvage::needs_of(&disk, &keys).unwrap();
     assert_eq!(fleet.merge(&needs), ["key-guarded"; 3], "no disk decides about a key that the cluster has");
-    fleet.does(
-        &ann(),
-        Action::Salvage(keys.map(|key| strongroom_domain::apply::salvaged(&disk, key).unwrap()).into()),
-    );
+    fleet.does(&ann(), Action::Salvage(keys.map(|key| salvage::keys::salvaged(&disk, key).unwrap()).into()));
     assert_eq!(all.map(|key| fleet.needs_approval(key)), [false, true, true, true, false]);
     assert_eq!(KeyPast::of(&fleet.replica.state, key_id(4)).unwrap().machines, [id("LT-1")]);
 }

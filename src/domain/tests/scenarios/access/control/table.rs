@@ -1,12 +1,12 @@
 //! Every guarded kind against every ending of a consent.
 
-use strongroom_domain::access::approvals::Request;
-use strongroom_domain::access::approvals::request::RequestedAction;
-use strongroom_domain::access::credentials::invitations::Seat;
-use strongroom_domain::access::credentials::revocation::ListPart;
-use strongroom_domain::access::credentials::revocation::last_revocation;
-use strongroom_domain::cluster::backup::{BackupPoint, RestoreCluster};
-use strongroom_domain::command::{AdmitNode, BackupAction};
+use strongroom_domain::approvals::{self, Request, RequestedAction};
+use strongroom_domain::backups::commands::BackupAction;
+use strongroom_domain::backups::{BackupPoint, RestoreCluster};
+use strongroom_domain::callers::invitee::Seat;
+use strongroom_domain::cluster::members::AdmitNode;
+use strongroom_domain::computers::exemption;
+use strongroom_domain::revocation::{ListPart, last_revocation};
 use strongroom_domain::testing::{node, variants_of};
 use strongroom_values::certificates::{ListHeading, ListVersion};
 use strongroom_values::ids::ClusterId;
@@ -214,7 +214,7 @@ fn each_ending_ends_the_consent_to_each_deed() {
             // An import takes many commands, and so do many keys, so no use ends their consent.
             if is_done && !kind.contains("Import") && kind != "RevealMany" {
                 assert_eq!(fleet.queue(), [], "{kind} is used up");
-                let open = lookup::approvals(&fleet.replica.state, fleet.now).unwrap();
+                let open = approvals::open_reveals(&fleet.replica.state, fleet.now).unwrap();
                 assert!(open.iter().all(|own| own.id != request), "{kind} is used up");
             }
         }
@@ -235,8 +235,8 @@ fn a_list_takes_a_grant_back_once_and_its_request_can_be_granted_again() {
 
 #[test]
 fn an_exemption_follows_the_same_rule() {
-    use strongroom_domain::command::{DecideExemption, RequestExemption};
-    use strongroom_domain::compliance::ExemptionRuling;
+    use exemption::ExemptionRuling;
+    use strongroom_domain::compliance::exemptions::{DecideExemption, RequestExemption};
 
     for (second, ending, is_granted) in [
         (bob(), Ending::None, true),

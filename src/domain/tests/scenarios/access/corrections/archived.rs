@@ -1,6 +1,6 @@
 //! A key that was archived goes to no later owner, and still tells of a change of owner.
 
-use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
+use strongroom_domain::keys::{self, KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use strongroom_domain::state::{StateExt as _, Table};
 
 use super::*;
@@ -10,7 +10,7 @@ const CLEO: &str = r"CORP\cleo";
 impl Fleet {
     /// A key of `D:`, as old as the key `model`. Commands would take seconds for a thousand of them.
     fn filler(&mut self, number: u128, model: u128) -> KeyRecord {
-        let model = lookup::key(&self.replica.state, key_id(model)).unwrap().unwrap();
+        let model = keys::key(&self.replica.state, key_id(model)).unwrap().unwrap();
         let Escrow { key_id: id, fingerprint, .. } = escrow(number);
         let key = KeyRecord { id, fingerprint, volume: "D:".parse().unwrap(), ..model };
         self.replica.state.put(&key);

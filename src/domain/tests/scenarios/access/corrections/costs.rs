@@ -3,12 +3,14 @@
 use std::ops::Range;
 
 use serde_json::json;
-use strongroom_domain::command::correction::REFILED_PER_ENTRY_MAX;
-use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
-use strongroom_domain::machines::reported::VolumeReport;
+use strongroom_domain::compliance::{self, requirements};
+use strongroom_domain::computers::reported::VolumeReport;
+use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
+use strongroom_domain::keys::{self, KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::state::memory::rows_read;
 use strongroom_domain::state::{Row, StateExt as _, Table};
+use strongroom_domain::{cluster, computers};
 
 use super::*;
 
@@ -122,7 +124,7 @@ fn an_entry_that_fills_a_machine_loses_no_key_and_closes_those_that_it_archives(
     let (mut fleet, full) = (Fleet::new(), KEYS_PER_MACHINE_MAX as u128);
     fleet.entry(IMPORT, history(0..1, 1));
     // Apart from key 0, the machine is filled without commands, which would take seconds.
-    let first = lookup::key(&fleet.replica.state, key_id(0)).unwrap().unwrap();
+    let first = keys::key(&fleet.replica.state, key_id(0)).unwrap().unwrap();
     for number in 1..full - 3 {
         let key = KeyRecord { id: key_id(number), volume: "D:".parse().unwrap(), ..first.clone() };
         let fingerprint = escrow(number).fingerprint;
@@ -203,7 +205,7 @@ fn a_report_that_ends_a_rotation_reads_the_keys_once_for_all_volumes() {
         let states = [0, 1, 99, 100].map(|key| fleet.state_of(key));
         assert_eq!(states, [KeyState::Retired, KeyState::Active, KeyState::Retired, KeyState::Active]);
         assert_eq!(
-            lookup::machine(&fleet.replica.state, &id("PC-1")).unwrap().unwrap().rotation_owed_since,
+            computers::machine(&fleet.replica.state, &id("PC-1")).unwrap().unwrap().rotation_owed_since,
             None
         );
         cost
@@ -216,16 +218,11 @@ fn requirements_without_groups_read_neither_the_policy_of_reveals_nor_the_names_
     fleet.set_policy(&json!({"groups": {"board": patterns(10)}}).to_string());
     let state = &fleet.replica.state;
     let needed = rows_read(|| {
-        lookup::compliance_policy_record(state).unwrap();
-        lookup::exemption(state, &id("PC-1")).unwrap();
-        lookup::cluster(state).unwrap();
+        compliance::compliance_policy_record(state).unwrap();
+        computers::exemption(state, &id("PC-1")).unwrap();
+        cluster::cluster(state).unwrap();
     });
-    assert_eq!(
-        rows_read(|| drop(
-            strongroom_domain::compliance::requirements::of(state, &id("PC-1"), fleet.now).unwrap()
-        )),
-        needed
-    );
+    assert_eq!(rows_read(|| drop(requirements::of(state, &id("PC-1"), fleet.now).unwrap())), needed);
 }
 
 fn patterns(count: u128) -> Vec<String> {

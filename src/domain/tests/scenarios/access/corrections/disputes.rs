@@ -1,6 +1,7 @@
 //! Two secrets for one id, and one secret under two ids.
 
-use strongroom_domain::apply::DISPUTED_MAX;
+use strongroom_domain::escrow::DISPUTED_MAX;
+use strongroom_domain::search;
 use strongroom_domain::testing::plain;
 
 use super::*;
@@ -17,7 +18,7 @@ fn the_secret_of_the_device_takes_the_id_of_a_wrong_import_and_both_stay() {
     }
     assert_eq!((fleet.secrets_for(ADA), fleet.findings()), (vec![], vec!["PC-1 key-disputed".to_owned()]));
     let query = Query { key_id_prefix: Some(key_id(1).to_string().parse().unwrap()), ..Query::default() };
-    let found = lookup::find(&fleet.replica.state, &query).unwrap().keys;
+    let found = search::find(&fleet.replica.state, &query).unwrap().keys;
     assert_eq!(found.iter().map(|found| secret_of(&found.key)).collect::<Vec<_>>(), [1, 9]);
     fleet.show(fleet.id_of(9, KeyState::Disputed).0.as_u128());
     assert!(!fleet.owes("PC-1"), "no rotation could settle that");

@@ -1,6 +1,7 @@
 //! Purging a machine, and forgetting a person.
 
-use strongroom_domain::apply::{missing, salvaged};
+use strongroom_domain::keys;
+use strongroom_domain::salvage::keys::{missing, salvaged};
 use strongroom_domain::state::Table;
 
 use super::*;
@@ -157,7 +158,7 @@ fn a_purge_leaves_nothing_of_a_machine_and_only_its_device_brings_a_key_back() {
     for trace in ["pc-1", "was-1", "desk", "\\ada", "\\ben"] {
         assert_eq!(fleet.traces_of(trace), NONE);
     }
-    let key = lookup::key(&old_disk, key_id(1)).unwrap().unwrap();
+    let key = keys::key(&old_disk, key_id(1)).unwrap().unwrap();
     assert_eq!(missing(&fleet.replica.state, key.id, &key.fingerprint, None).unwrap(), None);
     fleet.run(&officer("olga"), Action::Salvage(vec![salvaged(&old_disk, key).unwrap()]));
     assert!(matches!(fleet.file(&[line("PC-1", 1, None)]).1[0], EscrowAnswer::Refused(Refusal::NotFound(_))));

@@ -1,7 +1,7 @@
 //! Machines are renamed, merged, retired and lost.
 
-use strongroom_domain::command::correction::REFILED_PER_ENTRY_MAX;
-use strongroom_domain::compliance::agent_record::AgentRecord;
+use strongroom_domain::computers::devices::agent_record::AgentRecord;
+use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::testing::apply;
 use strongroom_values::ids::LogPosition;
 

@@ -9,13 +9,14 @@ mod machines;
 mod property;
 mod row_order;
 
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
-use strongroom_domain::command::EscrowAnswer;
-use strongroom_domain::command::correction::Correction;
+use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::computers::{self, MachineRecord};
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::imports::key_rows::EscrowAnswer;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
-use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
+use strongroom_domain::trail::AuditEvent;
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::refusal::Refusal;
 
@@ -196,7 +197,7 @@ impl Fleet {
     }
 
     fn owes(&self, machine: &str) -> bool {
-        lookup::machine(&self.replica.state, &id(machine)).unwrap().unwrap().rotation_owed_since.is_some()
+        computers::machine(&self.replica.state, &id(machine)).unwrap().unwrap().rotation_owed_since.is_some()
     }
 
     fn show(&mut self, key: u128) {

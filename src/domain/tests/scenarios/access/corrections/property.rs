@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use strongroom_domain::apply::salvaged;
+use strongroom_domain::computers;
+use strongroom_domain::salvage::keys::salvaged;
 use strongroom_domain::state::memory::Memory;
 
 use super::*;
@@ -115,7 +116,7 @@ proptest! {
 
         // Without dates, the two owners of PC-1 may have two computers, which no purge deletes together.
         fleet.withdraw(key_id(1));
-        MACHINES.iter().filter(|name| lookup::machine(&fleet.replica.state, &id(name)).unwrap().is_some())
+        MACHINES.iter().filter(|name| computers::machine(&fleet.replica.state, &id(name)).unwrap().is_some())
             .collect::<Vec<_>>()
             .into_iter()
             .for_each(|machine| fleet.retire_and_purge(machine));

@@ -7,12 +7,13 @@ mod overruled;
 mod purges;
 mod undone;
 
-use strongroom_domain::access::matching::sources::{RowDetails, SourceLink};
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::apply::{missing, salvaged};
-use strongroom_domain::command::correction::Correction;
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::computers;
+use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::imports::sources::{RowDetails, SourceLink};
+use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::salvage::LostChange;
+use strongroom_domain::salvage::keys::{missing, salvaged};
 use strongroom_domain::state::memory::Memory;
 use strongroom_values::deposit::{Renaming, RowNotes};
 
@@ -145,7 +146,7 @@ impl Story {
 }
 
 fn place_of(fleet: &Fleet, key: u128) -> Option<MachineId> {
-    lookup::key(&fleet.replica.state, key_id(key)).unwrap().map(|own| own.machine)
+    keys::key(&fleet.replica.state, key_id(key)).unwrap().map(|own| own.machine)
 }
 
 /// Whether the record `name` has a key of the computer that is not `owner`'s. The cluster believes an officer who assigns a user
@@ -162,7 +163,7 @@ fn correct(fleet: &mut Fleet, correction: Correction) {
 
 /// The undo of the last import that has named the computer.
 fn last_undo(fleet: &Fleet, name: &str) -> Option<Correction> {
-    let import = lookup::access(&fleet.replica.state, &id(name)).unwrap()?.imports.0.pop()?;
+    let import = computers::access(&fleet.replica.state, &id(name)).unwrap()?.imports.0.pop()?;
     Some(Correction::UndoImport {
         import,
         keys: (1..10).map(key_id).collect(),

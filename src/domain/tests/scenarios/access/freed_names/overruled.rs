@@ -4,6 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use strongroom_domain::salvage::{HANDED_OVER_MAX, HandedOver};
+use strongroom_domain::search;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 
@@ -35,14 +36,14 @@ fn the_help_desk_finds_the_right_secret_by_the_id_on_the_screen() {
     let mut story = Story::new(&[WRONG_ROW], &[CORRECTED]);
     story.then(&[Salvage]);
     let query = Query { key_id_prefix: Some(key_id(1).to_string().parse().unwrap()), ..Query::default() };
-    let found = lookup::find(&story.fleet.replica.state, &query).unwrap().keys;
+    let found = search::find(&story.fleet.replica.state, &query).unwrap().keys;
     let secret = |number| story.fleet.key("PC-1", "", number, None).fingerprint;
     assert_eq!(
         Vec::from_iter(found.iter().map(|own| (own.key.fingerprint, own.key.state))),
         [(secret(7), KeyState::Active), (secret(1), KeyState::Disputed)]
     );
     story.then(&[CORRECTED]);
-    assert_eq!(lookup::find(&story.fleet.replica.state, &query).unwrap().keys.len(), 1);
+    assert_eq!(search::find(&story.fleet.replica.state, &query).unwrap().keys.len(), 1);
 }
 
 #[test]

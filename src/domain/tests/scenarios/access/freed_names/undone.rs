@@ -5,8 +5,8 @@ use std::iter::repeat_n;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use strongroom_domain::keys::sources::ImportLog;
-use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::import_log::ImportLog;
 
 use super::misfiled::are_apart;
 use super::*;

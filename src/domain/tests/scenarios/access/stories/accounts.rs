@@ -1,5 +1,7 @@
 //! Where a SID is known, it decides, and a person appears once.
 
+use strongroom_domain::state;
+
 use super::*;
 
 #[test]
@@ -33,7 +35,7 @@ fn a_person_appears_once_and_is_found_and_ended_under_every_name() {
     );
     fleet.change(PC, MachineChange::RemoveUser(user(names[1])));
     assert_eq!(names.map(|name| fleet.gets(name).len()), [0; 3]);
-    assert_eq!(fleet.replica.state.count(strongroom_domain::state::Table::UserMachine), 0);
+    assert_eq!(fleet.replica.state.count(state::Table::UserMachine), 0);
 }
 
 #[test]

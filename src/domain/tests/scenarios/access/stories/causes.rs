@@ -1,7 +1,7 @@
 //! Everyday refusals. Each has its own cause, and the step that people are told for its kind of problem gives the person the key.
 
-use strongroom_domain::access::records::reason::Problem;
-use strongroom_domain::command::correction::Correction;
+use strongroom_domain::callers::reason::Problem;
+use strongroom_domain::corrections::Correction;
 
 use super::*;
 

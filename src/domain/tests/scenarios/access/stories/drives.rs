@@ -1,6 +1,6 @@
 //! Each device has its own drives and users.
 
-use strongroom_domain::command::correction::Correction;
+use strongroom_domain::corrections::Correction;
 
 use super::*;
 

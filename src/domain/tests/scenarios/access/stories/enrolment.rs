@@ -1,6 +1,6 @@
 //! A name refuses and revokes nobody.
 
-use strongroom_domain::access::credentials::enrolment::is_enrolled;
+use strongroom_domain::computers::devices::enrolled::is_enrolled;
 
 use super::*;
 

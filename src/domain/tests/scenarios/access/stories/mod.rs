@@ -9,10 +9,11 @@ mod officers;
 mod strangers;
 mod users;
 
-use strongroom_domain::access::disclosure::reason_for;
-use strongroom_domain::access::records::reason::Reason;
+use strongroom_domain::callers::reason::Reason;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
+use strongroom_domain::reveals::decide::reason_for;
+use strongroom_domain::{computers, keys};
 use strongroom_values::words::{Cipher, Conversion, Protection, Status, VolumeKind};
 
 use super::*;
@@ -100,7 +101,7 @@ impl Fleet {
 
     fn why(&self, name: &str, key: u128) -> Reason {
         let state = &self.replica.state;
-        let key = lookup::key(state, key_id(key)).unwrap().unwrap();
+        let key = keys::key(state, key_id(key)).unwrap().unwrap();
         reason_for(state, &key, &user(name), self.now).unwrap()
     }
 
@@ -111,14 +112,14 @@ impl Fleet {
 
     fn verdict_as_of(&self, at: Option<Timestamp>) -> (Status, Vec<&'static str>) {
         let state = &self.replica.state;
-        let bundle = Bundle::read(state, lookup::machine(state, &id(PC)).unwrap().unwrap()).unwrap();
+        let bundle = Bundle::read(state, computers::machine(state, &id(PC)).unwrap().unwrap()).unwrap();
         let line =
             MachineLine::judge(&bundle, &MachineQuery::of_all(at, self.now), &Default::default()).unwrap();
         (line.verdict.status, line.kinds.iter().map(|kind| kind.as_str()).collect())
     }
 
     fn people(&self) -> Vec<String> {
-        let machine = lookup::machine(&self.replica.state, &id(PC)).unwrap().unwrap();
+        let machine = computers::machine(&self.replica.state, &id(PC)).unwrap().unwrap();
         machine.users.iter().map(|user| user.name().to_owned()).collect()
     }
 

@@ -1,8 +1,9 @@
 //! A stranger with the rollout key gets nothing, locks nobody out, and improves no status.
 
-use strongroom_domain::access::credentials::enrolment::is_enrolled;
-use strongroom_domain::access::records::devices::DEVICES_MAX;
-use strongroom_domain::command::correction::Correction;
+use strongroom_domain::computers::devices::DEVICES_MAX;
+use strongroom_domain::computers::devices::enrolled::is_enrolled;
+use strongroom_domain::corrections::Correction;
+use strongroom_domain::keys;
 
 use super::*;
 
@@ -119,8 +120,7 @@ fn a_stranger_who_calls_first_under_another_name_keeps_no_imported_user_out() {
 fn a_stranger_who_stores_many_keys_does_not_push_the_real_one_out() {
     let (mut fleet, _) = adas_pc();
     let stranger = self_named(PC, 2);
-    (1_000..1_050 + strongroom_domain::keys::KEYS_PER_MACHINE_MAX as u128)
-        .for_each(|key| fleet.escrow(&stranger, key, None));
+    (1_000..1_050 + keys::KEYS_PER_MACHINE_MAX as u128).for_each(|key| fleet.escrow(&stranger, key, None));
     assert_eq!(fleet.why(ADA, 1), Reason::SignedIn);
 }
 

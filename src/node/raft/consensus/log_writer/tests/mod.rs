@@ -3,10 +3,11 @@ mod rolling_upgrade;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::access::credentials::source::Credential;
-use strongroom_domain::command::{Action, Escrow, Reply};
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::callers::source::Credential;
+use strongroom_domain::compliance::upload;
+use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::state::{Row as _, StateExt as _};
 use strongroom_domain::testing;
 use strongroom_rows::TablesMut as _;
@@ -61,8 +62,8 @@ fn a_group_of_escrows_is_decided_in_place_and_fewer_bytes_of_contacts_are_not() 
     };
     assert_eq!(machines(128, Action::Escrow(testing::escrow(1))), 128);
     let (machine, at) = (testing::machine(), testing::day(20_000));
-    let contact = strongroom_domain::command::Contact { machine, at, digest: [7; 32] };
-    let contacts = Action::NoteContact(vec![contact; strongroom_domain::apply::COMPLIANCE_BATCH_MAX]);
+    let contact = upload::Contact { machine, at, digest: [7; 32] };
+    let contacts = Action::NoteContact(vec![contact; upload::COMPLIANCE_BATCH_MAX]);
     assert!(machines(1, contacts) > IN_PLACE_MACHINES_MAX);
 }
 
@@ -74,7 +75,7 @@ async fn of_many_simultaneous_escrows_of_one_key_exactly_one_stores_it() {
     let alone = |_| writer.write(vec![escrow(&first.node, testing::escrow(1))], None);
     let outcomes = join_all((0..128).map(alone)).await.concat();
     assert_eq!(outcomes.iter().filter(|outcome| is_new(outcome)).count(), 1, "{outcomes:?}");
-    let stored = lookup::key(&first.node.view().unwrap(), testing::escrow(1).key_id).unwrap().unwrap();
+    let stored = keys::key(&first.node.view().unwrap(), testing::escrow(1).key_id).unwrap().unwrap();
     assert_eq!(stored.position, outcomes.into_iter().find(is_new).unwrap().unwrap().position);
     for running in [first, second, third] {
         running.stop().await;
@@ -96,7 +97,7 @@ async fn rows_that_are_not_committed_reach_no_answer_and_no_reader() {
     for outcome in [commit(once).await, commit(again).await] {
         assert!(matches!(outcome, Err(NodeError::Unconfirmed(_) | NodeError::NotLeader(_))), "{outcome:?}");
     }
-    assert_eq!(lookup::key(&node.view().unwrap(), key_id).unwrap(), None);
+    assert_eq!(keys::key(&node.view().unwrap(), key_id).unwrap(), None);
     first.stop().await;
 }
 

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use strongroom_client::{Client, Deposit};
-use strongroom_domain::command::{Answer, Command, Reply};
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::dispatch::{Answer, Command, Reply};
 use strongroom_domain::keys::sealer::Sealer;
-use strongroom_domain::reports::lookup;
+use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::state::{RowsExt as _, State, StateError, StateExt as _};
 use strongroom_store::directory::DataDir;
 use strongroom_store::replaced::set_database_aside;
@@ -110,7 +109,7 @@ impl Cluster {
                 let second = lock(&self.acknowledged).len() + 1;
                 until("two more keys are acknowledged", || lock(&self.acknowledged).len() > second).await;
                 let key_id = lock(&self.acknowledged)[second];
-                let stored = || lookup::key(&node.view().unwrap(), key_id).unwrap();
+                let stored = || keys::key(&node.view().unwrap(), key_id).unwrap();
                 until("the node has the key", || stored().is_some()).await;
                 if node.leads() && Build::that_stored(&stored().unwrap()) == build {
                     return;
@@ -133,7 +132,7 @@ impl Cluster {
             assert_eq!(own.digest, applied[0].digest, "node {id}");
             assert!(node.quarantine().is_none(), "node {id} is quarantined");
             let view = node.view().unwrap();
-            let stored = |key_id: &KeyId| lookup::key(&view, *key_id).unwrap().expect("an acknowledged key");
+            let stored = |key_id: &KeyId| keys::key(&view, *key_id).unwrap().expect("an acknowledged key");
             keys = lock(&self.acknowledged).iter().map(stored).collect();
         }
         keys

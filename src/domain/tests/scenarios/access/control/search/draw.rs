@@ -1,15 +1,19 @@
 //! The commands that Eve draws from.
 
-use strongroom_domain::access::credentials::invitations::Seat;
-use strongroom_domain::access::matching::sources::SourceLink;
-use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
-use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
-use strongroom_domain::access::records::listings::{DeviceFact, Link, Listing};
-use strongroom_domain::command::{AdmitNode, DecideExemption, RemoveNode, RequestExemption, SalvagedKey};
-use strongroom_domain::compliance::ExemptionRuling;
-use strongroom_domain::keys::sources::ImportLog;
+use strongroom_domain::approvals;
+use strongroom_domain::callers::invitee::Seat;
+use strongroom_domain::callers::reason::EndCause;
+use strongroom_domain::cluster::members::{AdmitNode, RemoveNode};
+use strongroom_domain::compliance::exemptions::{DecideExemption, RequestExemption};
+use strongroom_domain::computers::exemption::ExemptionRuling;
+use strongroom_domain::computers::listings::{DeviceFact, Link, Listing};
+use strongroom_domain::import_log::ImportLog;
+use strongroom_domain::imports::sources::SourceLink;
+use strongroom_domain::people::accounts::{AccountStatus, ImportedAccount};
 use strongroom_domain::salvage::LostChange;
+use strongroom_domain::salvage::keys::SalvagedKey;
 use strongroom_domain::testing::plain;
+use strongroom_domain::ties::assignments::{AssignedBy, Assignment};
 use strongroom_values::deposit::{Renaming, RowNotes};
 
 use super::*;
@@ -74,7 +78,7 @@ impl Search {
             eve(Role::HelpdeskAdvanced),
             staff(Role::SelfService, "corp/eve"),
         ]);
-        let open = lookup::approvals(&self.fleet.replica.state, self.fleet.now)
+        let open = approvals::open_reveals(&self.fleet.replica.state, self.fleet.now)
             .unwrap()
             .into_iter()
             .map(|own| own.id);

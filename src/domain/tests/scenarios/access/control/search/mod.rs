@@ -6,19 +6,20 @@ mod draw;
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::access::records::labels::MachineLabel;
-use strongroom_domain::command::BackupAction;
+use strongroom_domain::backups::commands::BackupAction;
+use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::people::invitations;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::salvage::Change;
 use strongroom_domain::testing::{node, variants_of};
+use strongroom_domain::{approvals, cluster, policy};
 use strongroom_values::sealed::Fingerprint;
 
 use self::dice::Dice;
 use super::not_drawn::NOT_DRAWN;
 use super::*;
-
 use crate::search::{has_all_seeds, seeds};
 
 const STEPS: usize = 150;
@@ -139,7 +140,7 @@ impl Search {
             matches!(decision, Disclosure::Granted(_))
         };
         let today = self.shown_at.iter().filter(|at| at.0 + DAY_MS > self.fleet.now.0).count();
-        let (policy, first) = (lookup::policy(state).unwrap(), Policy::from_json(POLICY).unwrap());
+        let (policy, first) = (policy::policy(state).unwrap(), Policy::from_json(POLICY).unwrap());
         let profiles: Vec<ProfileRecord> = state.all().unwrap();
         let faults = [
             (
@@ -155,13 +156,9 @@ impl Search {
             (policy.approval != first.approval || policy.limits != first.limits, "the policy is weaker"),
             (self.fleet.recipients() != ["age1offline", "age1second"], "the offline recipients have changed"),
             (profiles.iter().any(|own| own.name.contains("puppet")), "a person is admitted"),
-            (lookup::nodes(state).unwrap().len() > 1, "a node is admitted"),
+            (cluster::nodes(state).unwrap().len() > 1, "a node is admitted"),
             (
-                state
-                    .all::<strongroom_domain::access::credentials::invitations::NodeKeyRecord>()
-                    .unwrap()
-                    .iter()
-                    .any(|own| own.id > 1),
+                state.all::<invitations::NodeKeyRecord>().unwrap().iter().any(|own| own.id > 1),
                 "a node has a seat",
             ),
         ];

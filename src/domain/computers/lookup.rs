@@ -1,0 +1,138 @@
+//! Reads the rows of machines. Each function fails only if the storage does.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use strongroom_values::ids::{MachineId, RequestId};
+use strongroom_values::typed::lower;
+
+use crate::context::Context;
+use crate::state::keyed::KeyedRow as _;
+use crate::state::{Rows, RowsExt as _, StateError};
+use super::exemption::Exemption;
+use super::inventory::InventoryRecord;
+use super::reported::history::CHANGES_MAX;
+use super::reported::{ComplianceChange, ComplianceRecord, LastContact, LastReport, VolumeReport};
+use super::usage::Usage;
+use super::{Computer, MachineAccess, MachineRecord, UserMachine};
+
+/// The machine with this id.
+pub fn machine(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
+    rows.row(id.as_str().as_bytes())
+}
+
+/// Whether a machine has this id.
+pub(crate) fn is_known(rows: &dyn Rows, id: &MachineId) -> Result<bool, StateError> {
+    Ok(rows.shared::<MachineRecord>(id.as_str().as_bytes())?.is_some())
+}
+
+/// The first `limit` domains that users of machines have, in alphabetical order. This reads one row for each.
+pub fn user_domains(rows: &dyn Rows, limit: usize) -> Result<Vec<String>, StateError> {
+    let (mut domains, mut after) = (Vec::new(), None);
+    while domains.len() < limit
+        && let Some(UserMachine { user, .. }) = rows.rows_of_all(after.as_deref(), 1)?.pop()
+    {
+        // No name has the byte 0xff, so this comes after every user of the domain.
+        after = Some([lower(user.domain()).as_bytes(), b"\\\xff"].concat());
+        domains.push(user.domain().to_owned());
+    }
+    Ok(domains)
+}
+
+/// The last contact of a machine.
+pub fn last_contact(rows: &dyn Rows, machine: &MachineId) -> Result<Option<LastContact>, StateError> {
+    rows.row(machine.as_str().as_bytes())
+}
+
+/// The digest and the times of a machine's last report, without the report itself.
+pub fn last_report(rows: &dyn Rows, machine: &MachineId) -> Result<Option<LastReport>, StateError> {
+    Ok(last_contact(rows, machine)?.and_then(|contact| contact.said))
+}
+
+/// Whether the last report of a machine has this digest. This reads one small row, and not the report.
+pub fn is_last_report(rows: &dyn Rows, machine: &MachineId, digest: &[u8; 32]) -> Result<bool, StateError> {
+    Ok(last_report(rows, machine)?.is_some_and(|last| last.digest == *digest))
+}
+
+/// The last compliance report of a machine.
+pub fn compliance(rows: &dyn Rows, machine: &MachineId) -> Result<Option<ComplianceRecord>, StateError> {
+    let Some(record) = rows.row::<ComplianceRecord>(&machine.row_key())? else { return Ok(None) };
+    Ok(Some(record.with_times_of(last_report(rows, machine)?.as_ref())))
+}
+
+/// The changes of a machine's compliance state, the oldest first.
+pub fn compliance_changes(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<ComplianceChange>, StateError> {
+    changes_until(rows, machine, last_report(rows, machine)?.as_ref())
+}
+
+/// As [`compliance_changes`], for a caller who has read the `last` report.
+pub(crate) fn changes_until(
+    rows: &dyn Rows,
+    machine: &MachineId,
+    last: Option<&LastReport>,
+) -> Result<Vec<ComplianceChange>, StateError> {
+    let mut changes = rows.rows(&ComplianceChange::prefix(machine), None, CHANGES_MAX)?;
+    if let Some(last) = last {
+        last.add_repeats_to(&mut changes);
+    }
+    Ok(changes)
+}
+
+/// What imports say about a machine.
+pub fn inventory(rows: &dyn Rows, machine: &MachineId) -> Result<Option<InventoryRecord>, StateError> {
+    rows.row(machine.as_str().as_bytes())
+}
+
+/// A computer's row exactly as it is stored. In contrast, [`MachineAccess::read`] also converts the rows of older
+/// feature levels, and ends expired assignments.
+pub fn access(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineAccess>, StateError> {
+    rows.row(id.as_str().as_bytes())
+}
+
+/// As [`access`], for a caller that only looks at the row.
+pub(crate) fn shared_access(
+    rows: &dyn Rows,
+    id: &MachineId,
+) -> Result<Option<Arc<MachineAccess>>, StateError> {
+    rows.shared(id.as_str().as_bytes())
+}
+
+impl Computer {
+    /// The computer `machine`. It is empty if nothing is known about it.
+    pub fn read(rows: &dyn Rows, machine: &MachineId) -> Result<Self, StateError> {
+        Ok(Self::of(machine, (access(rows, machine)?, Usage::read(rows, &machine.row_key())?)))
+    }
+}
+
+/// The record of the computer `id`, which is empty if the computer is unknown.
+pub(crate) fn access_of(context: &Context<'_>, id: &MachineId) -> Result<Computer, StateError> {
+    Computer::read(context.state, id)
+}
+
+/// The exemption of a machine, if one was ever asked for.
+pub fn exemption(rows: &dyn Rows, machine: &MachineId) -> Result<Option<Exemption>, StateError> {
+    rows.row(&machine.row_key())
+}
+
+/// The source IDs of `machine` with the imports that support each: its [`Usage::source_imports`].
+pub(crate) fn stated_ids_of(
+    rows: &dyn Rows,
+    machine: &MachineId,
+) -> Result<BTreeMap<MachineId, Vec<RequestId>>, StateError> {
+    Ok(Usage::shared(rows, &machine.row_key())?.map(|usage| usage.source_imports.clone()).unwrap_or_default())
+}
+
+/// The source IDs among the former ids of `machine`, the oldest first.
+pub(crate) fn source_ids_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<MachineId>, StateError> {
+    let access = shared_access(rows, machine)?;
+    Ok(access.iter().flat_map(|access| &access.former_ids).filter(|id| id.is_source_id()).cloned().collect())
+}
+
+/// The volumes in the last report of the device.
+pub(crate) fn reported_volumes(
+    context: &Context<'_>,
+    machine: &MachineRecord,
+) -> Result<Vec<VolumeReport>, StateError> {
+    let report = compliance(context.state, &machine.id)?;
+    Ok(report.map_or_else(Vec::new, |record| record.report.volumes))
+}

@@ -1,0 +1,81 @@
+//! Who is assigned to a computer, and how lists show those people.
+
+mod answers;
+pub(crate) mod evidence;
+pub(crate) mod guard;
+pub(crate) mod imported;
+mod objects;
+
+use std::collections::BTreeSet;
+
+use strongroom_values::ids::{DeviceId, RequestId, Timestamp, UserName};
+
+use super::reported::contact::is_contact_due;
+use super::{MachineAccess, MachineRecord};
+use crate::people::UserNames;
+use crate::ties::assignments::Assignment;
+
+impl MachineAccess {
+    /// Whether the person with these `names` is a user of the computer, with or without a tie.
+    pub fn has_user(&self, names: &UserNames) -> bool {
+        self.current().any(|own| names.have(own) && !own.sid.as_ref().is_some_and(|sid| names.lack_sid(sid)))
+    }
+
+    /// Whether a check-in of `device` that names `user` could change anything, and so must be committed.
+    pub fn is_new_sign_in(&self, device: Option<DeviceId>, user: &UserName, now: Timestamp) -> bool {
+        let is_fresh = |own: &Assignment| {
+            own.source.device() == device
+                && own.user == *user
+                && !own.is_resting
+                && !is_contact_due(own.days.last().copied(), now)
+        };
+        !self.current().any(is_fresh)
+    }
+
+    /// The name under which lists show the person whom a source calls `user`.
+    pub fn shown_name<'a>(&'a self, user: &'a UserName) -> &'a UserName {
+        // A stranger's device must not hide a user behind another name.
+        let mut believed =
+            self.assignments.iter().rev().filter(|own| self.is_authoritative(own.source.device()));
+        believed.find(|own| own.other_names.contains(user)).map_or(user, |own| &own.user)
+    }
+
+    /// The people with a current assignment, each once, with the time at which they were last seen. The most recent user is
+    /// last. Imported users come first, because nobody has seen them.
+    pub fn people(&self) -> Vec<(UserName, Timestamp)> {
+        let mut current = Vec::from_iter(self.current());
+        current.sort_by_key(|own| (!own.source.is_import(), own.last));
+        let (named, mut seen) =
+            (current.into_iter().rev().map(|own| (self.shown_name(&own.user), own.last)), BTreeSet::new());
+        let mut people = Vec::from_iter(
+            named.filter(|(name, _)| seen.insert(name.folded())).map(|(name, at)| (name.clone(), at)),
+        );
+        people.reverse();
+        people
+    }
+
+    /// Whether undoing `import` changes this row.
+    pub fn rests_on(&self, import: RequestId) -> bool {
+        let is_affected = |own: &Assignment| {
+            own.source.has_import(import) || own.ties.iter().any(|tie| tie.is_stated_by(import))
+        };
+        self.imports.0.contains(&import)
+            || self.object_keys.iter().any(|pair| pair.import == import)
+            || self.assignments.iter().any(is_affected)
+    }
+
+    /// Whether an assignment has one of `names`.
+    pub fn mentions(&self, names: &[UserName]) -> bool {
+        self.assignments.iter().any(|own| own.is_called(names))
+    }
+}
+
+impl MachineRecord {
+    /// Every name by which the computer's users are found: first the names that only its stored `access` row has, and
+    /// then those in this record.
+    pub fn user_names(&self, access: Option<&MachineAccess>) -> Vec<UserName> {
+        let mut seen = BTreeSet::from_iter(self.users.iter().map(UserName::folded));
+        let others = access.into_iter().flat_map(MachineAccess::current).flat_map(Assignment::names);
+        others.filter(|user| seen.insert(user.folded())).chain(&self.users).cloned().collect()
+    }
+}

@@ -1,0 +1,129 @@
+//! Changes that no caller can ask for. They are for data that was decided elsewhere, and skip the checks of a command.
+
+use std::collections::BTreeMap;
+
+use strongroom_values::ids::{Identity, LogPosition, RequestId, Role, Timestamp};
+
+use crate::approvals::switch::Control;
+use crate::callers::source::Source;
+use crate::cluster::ClusterRecord;
+use crate::computers::edit::AccessEdit;
+use crate::computers::{Computer, MachineRecord};
+use crate::context::{ApplyError, Context};
+use crate::import_log::totals::count;
+use crate::imports::computer_rows;
+use crate::imports::preview::ForeseenRow;
+use crate::naming::labels;
+use crate::reveals::{Reveal, record};
+use crate::salvage::keys::SalvagedKey;
+use crate::state::keyed::KeyedRow;
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
+use crate::trail::AuditEvent;
+use crate::{import_log, salvage};
+use super::{Action, Command};
+
+/// Records that the caller of `command` was shown the key of `reveal`, and makes its rotation due. The caller gains
+/// nothing by that: a retry of the request is decided like a new one.
+///
+/// Returns `false` and changes nothing if the key cannot have been shown, or if that is on record already.
+///
+/// # Errors
+/// [`StateError`] if the storage fails; the same holds for all functions below.
+pub fn record_as_shown(
+    state: &mut dyn State,
+    position: LogPosition,
+    command: &Command,
+    reveal: &Reveal,
+) -> Result<bool, StateError> {
+    let mut context = Context::new(state, position, command)?;
+    let is_recorded = record::record_as_shown(&mut context, reveal)?;
+    if is_recorded {
+        context.end();
+    }
+    Ok(is_recorded)
+}
+
+/// Adds `event` to the audit trail, with the caller and the time of `command`.
+pub fn audit(
+    state: &mut dyn State,
+    position: LogPosition,
+    command: &Command,
+    event: AuditEvent,
+) -> Result<(), StateError> {
+    let mut context = Context::new(state, position, command)?;
+    context.audit(event);
+    context.end();
+    Ok(())
+}
+
+/// Salvages a key that `command` has brought, under the computer that it is sealed for, even if that computer is full.
+/// The key must be [missing](crate::salvage::keys::missing).
+pub fn keep_key(
+    state: &mut dyn State,
+    position: LogPosition,
+    command: &Command,
+    key: &SalvagedKey,
+) -> Result<(), StateError> {
+    // The sender of the key must not become a device of the computer.
+    let command = of_node(state, Source::new(command.source.node, ""), command.at)?;
+    let mut context = Context::new(state, position, &command)?;
+    salvage::keys::keep_in_any_case(&mut context, key)?;
+    context.end();
+    Ok(())
+}
+
+/// Stores `computer`, together with the rows that follow from it, as a change at the time `at` would. Nothing is audited.
+pub fn store_computer(
+    state: &mut dyn State,
+    (at, position): (Timestamp, LogPosition),
+    machine: &MachineRecord,
+    computer: Computer,
+) -> Result<(), StateError> {
+    let command = of_node(state, Source::new(0, ""), at)?;
+    let mut context = Context::new(state, position, &command)?;
+    let mut edit = AccessEdit::without_caller(&context, machine)?;
+    edit.access = computer;
+    edit.finish(&mut context)?;
+    debug_assert_eq!(context.heads, context.heads_before);
+    Ok(())
+}
+
+/// A command of the node in `source`. It only lends its identity and its time, and is never applied.
+pub fn of_node(rows: &dyn Rows, source: Source, at: Timestamp) -> Result<Command, StateError> {
+    let cluster = rows.required::<ClusterRecord>(ONLY_ROW)?.name;
+    let by = Identity { cluster, role: Role::Node, name: source.node.to_string() };
+    let (request, action) = (RequestId(uuid::Uuid::nil()), Action::Salvage(Vec::new()));
+    Ok(Command { request, at, by, source, action })
+}
+
+impl Command {
+    /// Previews an import: applies `rows` to a `copy` of the state, as a part of this command's import. Changes that
+    /// require approval are treated as approved.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn foresee(
+        &self,
+        copy: &mut dyn State,
+        position: LogPosition,
+        rows: Vec<ForeseenRow>,
+    ) -> Result<(), StateError> {
+        Control::delete(copy, ONLY_ROW);
+        let foreseen = Context::begin(copy, position, self).and_then(|(mut context, _)| {
+            import_log::begin(&mut context)?;
+            let mut meant = BTreeMap::new();
+            for ForeseenRow { mut machine, label, notes, key } in rows {
+                let label = label.with_lost_zeros(context.state)?;
+                if !label.is_blank() {
+                    labels::store(&mut context, &label)?;
+                    machine.machine = label.place(context.state)?.id();
+                }
+                let key = key.map(|key| key.store(&mut context, &machine, &mut meant)).transpose()?.flatten();
+                computer_rows::note(&mut context, &machine, notes, key)?;
+            }
+            Ok(count(&mut context)?)
+        });
+        foreseen.or_else(|refused: ApplyError| refused.into_refusal().map(drop))
+    }
+}

@@ -1,0 +1,478 @@
+//! Makes the changes for a classified escrow, and builds the reply.
+
+use strongroom_values::deposit::RowNotes;
+use strongroom_values::ids::{MachineId, RequestId, Role};
+use strongroom_values::key_state::KeyState;
+use strongroom_values::refusal::Refusal;
+
+use crate::cluster::KeyringRecord;
+use crate::computers::edit::AccessEdit;
+use crate::computers::keys::{in_use, shared};
+use crate::computers::{MachineRecord, access_of, basics, self};
+use crate::context::{ApplyError, Context, requests};
+use crate::dispatch::Reply;
+use crate::filing::refile::{Verdict, self};
+use crate::filing::{capacity, copies, misfiled, self};
+use crate::import_log::limit::ChangePermit;
+use crate::keys::rotation::recent_keys_of;
+use crate::keys::sealer::KeyPlace;
+use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, self};
+use crate::naming::merge;
+use crate::state::rows::ONLY_ROW;
+use crate::state::{RowsExt as _, StateError, StateExt as _};
+use crate::trail::AuditEvent;
+use crate::{denials, import_log};
+use super::classify::{Case, differences, has_package, sealed_with_old_key, self};
+use super::disputes::{CopyCase, OwnCase, Repeat, Revival, TakeOver, self};
+use super::{DISPUTED_MAX, Escrow, Escrowed, Offer, claims, store};
+
+/// Executes `case`. `Readdressed` and `Overlaps` are preparatory steps, after which the escrow is classified again.
+pub(super) fn execute(context: &mut Context<'_>, offer: &Offer<'_>, case: Case) -> Result<Reply, ApplyError> {
+    let escrow = offer.escrow;
+    match case {
+        Case::New { machine, copies } => add_new(context, offer, machine, &copies),
+        Case::Repeated(key) => Ok(store::already_escrowed(context, &key, offer)?),
+        Case::Completes(key) => complete(context, offer, key),
+        Case::Readdressed { machine, holder } => {
+            match sealed_for_another_name(context, offer, machine.is_some())? {
+                Some(reply) => Ok(reply),
+                None => {
+                    execute(context, offer, classify::classify_on_machine(context, escrow, machine, holder)?)
+                }
+            }
+        }
+        Case::Overlaps { secret, holder } => match settle_disputes(context, offer, &secret, holder)? {
+            Some(reply) => Ok(reply),
+            None => {
+                let holder = keys::key(context.state, escrow.key_id)?;
+                execute(context, offer, classify::without_disputes(context, offer, holder)?)
+            }
+        },
+        Case::Contradicts(holder) => conflict(context, &holder, offer),
+        Case::Purged => Err(Refusal::NotFound(
+            "this key was purged, and cannot be imported again. Remove it from the source of the import"
+                .to_owned(),
+        )
+        .into()),
+    }
+}
+
+fn add_new(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    machine: Option<MachineRecord>,
+    copies: &[MachineKey],
+) -> Result<Reply, ApplyError> {
+    let Offer { escrow, state, .. } = *offer;
+    if machine.is_some() && !capacity::reserve_slot(context, &escrow.machine)? {
+        return Err(machine_is_full(&escrow.machine).into());
+    }
+    if let Some(reply) = sealed_with_old_key(context, escrow)? {
+        return Ok(reply);
+    }
+    let edit = AccessEdit::of(context, &escrow.machine, machine.as_ref())?;
+    if state == KeyState::Pending {
+        store::displace(context, &unarchived_keys(context, machine.as_ref())?, escrow, &edit)?;
+    }
+    let key = store::write_new_key(context, machine, offer, edit)?;
+    if escrow.key_id_given && state == KeyState::Active {
+        store::retire_derived_ids(context, copies, &key)?;
+    }
+    Ok(Reply::Escrowed(store::escrowed(&key, false)))
+}
+
+/// The keys that an escrow is compared with. Empty for an unknown computer.
+fn unarchived_keys(
+    context: &Context<'_>,
+    machine: Option<&MachineRecord>,
+) -> Result<Vec<MachineKey>, StateError> {
+    machine.map_or(Ok(Vec::new()), |machine| capacity::unarchived(context, &machine.id))
+}
+
+/// The refusal of a key for which the computer has no free slot.
+pub(crate) fn machine_is_full(machine: &MachineId) -> Refusal {
+    Refusal::Conflict(format!(
+        "computer {machine} has {KEYS_PER_MACHINE_MAX} keys, which is the limit. This key was not stored. \
+         Look in the log of its agent or script for why it sends so many; it can continue the next day"
+    ))
+}
+
+/// Adds the key package or a better volume name to the `stored` key.
+fn complete(context: &mut Context<'_>, offer: &Offer<'_>, stored: KeyRecord) -> Result<Reply, ApplyError> {
+    let escrow = offer.escrow;
+    if let Some(reply) = sealed_with_old_key(context, escrow)? {
+        return Ok(reply);
+    }
+    // Take the ciphertext of the escrow, which is sealed for the new volume name. The fingerprint shows that the secret
+    // is the same.
+    let key = KeyRecord {
+        volume: escrow.volume.clone(),
+        sealed: escrow.sealed.clone(),
+        sealed_package: escrow.sealed_package.clone(),
+        ..stored
+    };
+    context.state.put(&key);
+    Ok(store::already_escrowed(context, &key, offer)?)
+}
+
+/// The reply to an escrow that is sealed for another name than the one under which its computer is stored. `OldDataKey`
+/// makes the node seal the key again. The computer's domain is stored first, so that the node then finds the right
+/// name.
+pub(super) fn sealed_for_another_name(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    is_known: bool,
+) -> Result<Option<Reply>, StateError> {
+    let name = &offer.escrow.machine;
+    if (is_known && offer.domain.is_empty())
+        || basics::resolve_and_note(context, name, offer.domain)? == *name
+    {
+        return Ok(None);
+    }
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    Ok(Some(Reply::OldDataKey { current }))
+}
+
+/// Resolves each key that has the offered secret or id. A step may move other keys, so each key is classified only
+/// after the previous step. `None` if no step has produced a reply.
+fn settle_disputes(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    secret: &SecretRecord,
+    holder: Option<KeyRecord>,
+) -> Result<Option<Reply>, ApplyError> {
+    let is_known = computers::machine(context.state, &offer.escrow.machine)?.is_some();
+    if let Some(reply) = sealed_for_another_name(context, offer, is_known)? {
+        return Ok(Some(reply));
+    }
+    for candidate in disputes::copies_elsewhere(context, offer.escrow, secret, holder)? {
+        if let Some(copy) =
+            keys::key(context.state, candidate.id)?.filter(|current| current.machine == candidate.machine)
+            && let Some(reply) =
+                resolve_copy(context, offer, &copy, disputes::classify_copy(context, offer, &copy)?)?
+        {
+            return Ok(Some(reply));
+        }
+    }
+    resolve_own(context, offer, disputes::classify_own(context, offer)?)
+}
+
+fn resolve_copy(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    copy: &KeyRecord,
+    case: CopyCase,
+) -> Result<Option<Reply>, ApplyError> {
+    let machine = &offer.escrow.machine;
+    let new_place = || KeyPlace { machine: machine.clone(), ..copy.place() };
+    match case {
+        CopyCase::Stays => {}
+        CopyCase::Repeated(repeat) => return Ok(Some(answer_repeat(context, offer, repeat)?)),
+        CopyCase::Elsewhere => {
+            if let Some(import) = import_log::log(context)? {
+                in_use::note_elsewhere(context.state, copy, &import);
+            }
+            in_use::note_key(context.state, copy)?;
+            return Ok(Some(Reply::Escrowed(store::escrowed(copy, true))));
+        }
+        CopyCase::Deferred => return Ok(Some(Reply::Unfinished)),
+        CopyCase::Moves if offer.import.is_some() => claims::claim_move(context, offer, copy, new_place())?,
+        CopyCase::Moves => drop(refile::move_to_place(context, copy, new_place())?),
+        CopyCase::JoinsMachines => {
+            merge::join(context, &copy.machine, machine)?;
+        }
+        CopyCase::RenamesMachine => {
+            // A rename may require approval, because the computer gets the users, the OU and the groups of the new
+            // name.
+            let Some(allowance) =
+                ChangePermit::for_other(context, &copy.machine, disputes::describe_rename(machine))?
+            else {
+                // Store no disputed copy: a key under the new name would later count as evidence against the rename.
+                in_use::note_key(context.state, copy)?;
+                let why = format!(
+                    "the key is kept under {}, whose new name waits for a second person",
+                    copy.machine
+                );
+                return Err(Refusal::Conflict(why).into());
+            };
+            let others = misfiled::mark_other_imports(context, copy)?;
+            merge::rename(context, &copy.machine, machine)?;
+            others.into_iter().try_for_each(|key| misfiled::mark(context, key, Some(machine)).map(drop))?;
+            allowance.use_up(context)?;
+        }
+        CopyCase::Overruled(import) => overrule(context, copy, import)?,
+    }
+    Ok(None)
+}
+
+fn resolve_own(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    case: OwnCase,
+) -> Result<Option<Reply>, ApplyError> {
+    let escrow = offer.escrow;
+    match case {
+        OwnCase::Stays => Ok(None),
+        OwnCase::OldDataKey(reply) => Ok(Some(reply)),
+        OwnCase::Repeated(repeat) => Ok(Some(answer_repeat(context, offer, repeat)?)),
+        OwnCase::TakesOver(plan) => {
+            let key = take_over(context, offer, plan)?;
+            let is_answered = !escrow.key_id_given && has_package(&key, escrow);
+            Ok(is_answered.then(|| store::already_escrowed(context, &key, offer)).transpose()?)
+        }
+        OwnCase::StoredAsDisputed { holder, rival } => {
+            let is_new = rival.is_none();
+            let Some(escrowed) = store_as_disputed(context, offer, rival)? else { return Ok(None) };
+            if is_new {
+                let (key_id, machine, state) =
+                    (escrowed.key_id, escrowed.machine.clone(), KeyState::Disputed);
+                let reason = format!("a device that has proved no key sent it for the imported key {holder}");
+                context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
+            }
+            Ok(Some(Reply::Escrowed(Escrowed { key_id: escrow.key_id, ..escrowed })))
+        }
+        OwnCase::Wins { holder, rival, overrules } => {
+            let loser = refile::free_id(context, &holder, rival.as_ref())?;
+            let is_undone = KeySources::read(context.state, loser.id)?.is_undone();
+            let is_refiled = is_undone
+                && loser.fingerprint == escrow.fingerprint
+                && (loser.sealed_package.is_none() || escrow.sealed_package.is_some());
+            match offer.import {
+                _ if holder.state == KeyState::Withdrawn => {}
+                Some(import) if overrules || is_refiled => overrule(context, &loser, import)?,
+                _ if is_undone => {}
+                _ => refile::change_state(
+                    context,
+                    loser.id,
+                    Verdict::Disputed,
+                    "another secret came for its id",
+                )?,
+            }
+            if rival.is_some() {
+                claims::revive(context, offer, escrow.key_id, Verdict::InUse)?;
+                let key = context.state.required(&escrow.key_id.row_key())?;
+                take_over(context, offer, disputes::plan_take_over(context, offer, key)?)?;
+            }
+            Ok(None)
+        }
+    }
+}
+
+fn answer_repeat(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    Repeat { key, assigns_user, notes }: Repeat,
+) -> Result<Reply, StateError> {
+    let escrow = if assigns_user { offer.escrow } else { &without_user(offer.escrow) };
+    store::already_escrowed(context, &key, &Offer { escrow, notes, ..*offer })
+}
+
+fn without_user(escrow: &Escrow) -> Escrow {
+    Escrow { user: None, ..escrow.clone() }
+}
+
+/// Updates a stored key from the offer, and returns the updated key. A derived id changes with the name of the volume.
+fn take_over(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    TakeOver { mut key, renames_volume, revival }: TakeOver,
+) -> Result<KeyRecord, ApplyError> {
+    if renames_volume {
+        filing::claims::keep_first_place(context, &key)?;
+        key = refile::move_to_place(
+            context,
+            &key,
+            KeyPlace { volume: offer.escrow.volume.clone(), ..key.place() },
+        )?;
+    }
+    let verdict = match revival {
+        _ if !key.state.is_disputed_or_withdrawn() => None,
+        Revival::No => None,
+        Revival::Yes => Some(Verdict::InUse),
+        Revival::IfAlone => {
+            let has_others =
+                recent_keys_of(context.state, &key.machine)?.iter().any(|other| shared::is_live(&other.key));
+            match has_others {
+                true => (key.state == KeyState::Withdrawn).then_some(Verdict::Disputed),
+                false => Some(Verdict::InUse),
+            }
+        }
+    };
+    verdict.map(|verdict| claims::revive(context, offer, key.id, verdict)).transpose()?;
+    Ok(context.state.required(&key.id.row_key())?)
+}
+
+fn overrule(context: &mut Context<'_>, key: &KeyRecord, import: RequestId) -> Result<(), StateError> {
+    filing::claims::keep_first_place(context, key)?;
+    refile::change_state(
+        context,
+        key.id,
+        Verdict::Withdrawn(Withdrawal::Overruled(import)),
+        "a newer import overrules it",
+    )
+}
+
+/// Refuses an escrow that conflicts with the stored key of the same id, and audits the attempt.
+fn conflict(context: &mut Context<'_>, stored: &KeyRecord, offer: &Offer<'_>) -> Result<Reply, ApplyError> {
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    if let Some(reply) = sealed_with_old_key(context, offer.escrow)? {
+        return Ok(reply);
+    }
+    let refusal = refuse(context, offer, stored, &describe_fields(&differences(stored, offer.escrow)))?;
+    record_conflict(context, offer.escrow, refusal)
+}
+
+fn record_conflict(
+    context: &mut Context<'_>,
+    escrow: &Escrow,
+    refusal: Refusal,
+) -> Result<Reply, ApplyError> {
+    let event = AuditEvent::EscrowConflict { key_id: escrow.key_id, machine: escrow.machine.clone() };
+    if !denials::record(context, event)? {
+        return Err(refusal.into());
+    }
+    requests::remember(context, Reply::Refused(refusal))
+}
+
+/// Lists the differing `fields` for a refusal. If there are none, a key package was sent for another name of the
+/// volume.
+fn describe_fields(fields: &[&str]) -> String {
+    if fields.is_empty() { "volume".to_owned() } else { fields.join(", ") }
+}
+
+/// Stores an offer that conflicts with `holder` as disputed, and returns the refusal for the caller.
+fn refuse(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    holder: &KeyRecord,
+    differing: &str,
+) -> Result<Refusal, ApplyError> {
+    let (escrow, id) = (offer.escrow, holder.id);
+    let rival = disputes::rival_among(context, escrow, &disputes::copies_on_machine(context, escrow)?)?;
+    let is_visiting = disputes::is_visiting_disk(context, offer, holder);
+    // A refused row assigns no user.
+    let notes = RowNotes { object: None, ..offer.notes };
+    let offer_without_user = Offer { escrow: &without_user(escrow), notes, ..*offer };
+    let stored_copy =
+        if is_visiting { None } else { store_as_disputed(context, &offer_without_user, rival)? };
+    // A device must not learn the names of other computers.
+    let may_name_machine =
+        holder.machine != escrow.machine && context.by().role != Role::Agent && !offer.is_of_device(context);
+    let place = if may_name_machine { format!(", under {}", holder.machine) } else { String::new() };
+    let outcome = match &stored_copy {
+        Some(stored_copy) => format!("The new one is stored as the conflicting key {}", stored_copy.key_id),
+        None if is_visiting => "The disk is treated as temporarily attached to this computer".to_owned(),
+        None => {
+            format!("The new one was not stored, because {} has too many conflicting keys", escrow.machine)
+        }
+    };
+    let command = match stored_copy {
+        _ if disputes::is_elsewhere(holder, escrow) => format!("key move {id} --to {}", escrow.machine),
+        Some(stored_copy) => format!("key accept {}", stored_copy.key_id),
+        None => format!("key withdraw {id}"),
+    };
+    let import_hint = if offer.import.is_some() && !offer.notes.overrules {
+        ", or the file is imported with --correct"
+    } else {
+        ""
+    };
+    let condition = if is_visiting { "If it has moved for good" } else { "If the new one is right" };
+    Ok(Refusal::Conflict(format!(
+        "a key with the ID {id} is already escrowed with a different {differing}{place}. {outcome}. {condition}, an \
+         officer runs `strongroom {command}`{import_hint}"
+    )))
+}
+
+/// Stores the offer as a disputed key, unless it is already stored as `rival`. `None` if the computer has too many
+/// disputed keys, or no free slot.
+fn store_as_disputed(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    rival: Option<KeyRecord>,
+) -> Result<Option<Escrowed>, ApplyError> {
+    let escrow = offer.escrow;
+    let (key, is_new) = match rival {
+        Some(rival) => {
+            if KeySources::read(context.state, rival.id)?.is_undone() {
+                claims::revive(context, offer, rival.id, Verdict::Disputed)?;
+            }
+            store::already_escrowed(context, &rival, offer)?;
+            (rival, false)
+        }
+        None => {
+            let mut disputed = recent_keys_of(context.state, &escrow.machine)?;
+            disputed.retain(|stored| stored.key.state == KeyState::Disputed);
+            // Count only the caller's disputed keys, so that an impostor cannot use up the limit of the real device.
+            if let Some(device) = context.command.source.device() {
+                let access = access_of(context, &escrow.machine)?;
+                let sent_keys = access.device(device).map_or(&[][..], |device| &device.proved);
+                disputed.retain(|stored| sent_keys.contains(&stored.key.id));
+            }
+            if disputed.len() >= DISPUTED_MAX {
+                return Ok(None);
+            }
+            let offered = store::record_of(context, offer);
+            let placed = refile::sealed_for(
+                context,
+                vec![(&offered, refile::place_under_free_id(context, &offered)?)],
+            )?
+            .remove(0);
+            let KeyRecord { id: key_id, sealed, sealed_package, .. } = placed;
+            let placed = Escrow { key_id, sealed, sealed_package, ..escrow.clone() };
+            let Some(key) =
+                store::add(context, &Offer { escrow: &placed, state: KeyState::Disputed, ..*offer })?
+            else {
+                return Ok(None);
+            };
+            refile::link_rival(context, escrow.key_id, key_id)?;
+            (key, true)
+        }
+    };
+    let escrowed = store::escrowed(&key, !is_new);
+    note_sources(context, offer, &escrowed)?;
+    Ok(Some(escrowed))
+}
+
+/// Adds the key to the index of secrets, and records that the import supports it. Called once the offer is stored.
+pub(super) fn note_sources(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    escrowed: &Escrowed,
+) -> Result<(), StateError> {
+    let key: KeyRecord = context.state.required(&escrowed.key_id.row_key())?;
+    // A disputed key is acknowledged under the id that it was sent with, and that id belongs to another secret.
+    if key.fingerprint != escrowed.fingerprint {
+        return Ok(());
+    }
+    copies::note(context, key.id, key.fingerprint)?;
+    let Some(import) = offer.import else { return Ok(()) };
+    // An import that lists the key under another computer does not support its current place. Otherwise the key would
+    // stay here after the other imports are undone.
+    if key.machine != offer.escrow.machine
+        && let Some(at) = in_use::listed_elsewhere_at(context.state, &key)?
+        && import_log::log(context)?.is_some_and(|log| log.began_at == at)
+    {
+        return Ok(());
+    }
+    claims::claim(context, offer, &key, !escrowed.already_escrowed)?;
+    if escrowed.already_escrowed && key.machine == offer.escrow.machine {
+        misfiled::note_listed(context, &key)?;
+    }
+    // An import that overrules also withdraws the rivals that earlier imports have left as disputed.
+    let settles = offer.notes.overrules && !key.state.is_disputed_or_withdrawn();
+    for rival in KeySources::read(context.state, key.id)?.rivals.into_iter().filter(|_| settles) {
+        let Some(rival) = keys::key(context.state, rival)?.filter(|rival| rival.state == KeyState::Disputed)
+        else {
+            continue;
+        };
+        if access_of(context, &key.machine)?.rests_on_imports(&key)
+            && disputes::may_overrule(context, offer, &rival)?
+        {
+            overrule(context, &rival, import)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! Whether an import is undone, and the *lost undos*: those that a restore has lost and a salvage has found.
+//!
+//! A lost undo is stored as a mark on its import.
+
+use std::collections::BTreeSet;
+
+use strongroom_values::ids::{RequestId, Timestamp};
+
+use super::ImportLog;
+use crate::state::decision::Decision;
+use crate::state::keyed::KeyedRow as _;
+use crate::state::{Rows, RowsExt as _, State, StateError};
+
+/// Whether `import` is still in effect. A lost undo does not count here.
+pub(crate) fn is_in_effect(rows: &dyn Rows, import: RequestId) -> Result<bool, StateError> {
+    Ok(rows.shared::<ImportLog>(import.0.as_bytes())?.is_none_or(|log| log.undone_at.is_none()))
+}
+
+/// Those of `imports` that are undone. A lost undo does not count here.
+pub(crate) fn undone_among<'a>(
+    rows: &dyn Rows,
+    imports: impl Iterator<Item = &'a RequestId>,
+) -> Result<BTreeSet<RequestId>, StateError> {
+    let mut undone = BTreeSet::new();
+    for import in BTreeSet::from_iter(imports.copied()) {
+        undone.extend((!is_in_effect(rows, import)?).then_some(import));
+    }
+    Ok(undone)
+}
+
+/// When `import` was undone, if a restore has lost that undo.
+pub fn lost_undo(rows: &dyn Rows, import: RequestId) -> Result<Option<Timestamp>, StateError> {
+    Ok(Decision::read(rows, &key_of_lost_undo(import))?.map(|decision| decision.at))
+}
+
+pub(crate) fn note_lost_undo(state: &mut dyn State, import: RequestId, at: Timestamp) {
+    Decision { at }.put(state, &key_of_lost_undo(import));
+    Decision { at: Timestamp(0) }.put(state, &key_of_any_lost_undo());
+}
+
+/// Clears the mark of an import that runs again after its undo.
+pub(crate) fn forget_lost_undo(state: &mut dyn State, import: RequestId) -> Result<(), StateError> {
+    if lost_undo(state, import)?.is_some() {
+        Decision::delete(state, &key_of_lost_undo(import));
+    }
+    Ok(())
+}
+
+fn key_of_lost_undo(import: RequestId) -> [u8; 32] {
+    Decision::key_of_kind(24).uuid(import.0).sha256()
+}
+
+pub(crate) fn key_of_any_lost_undo() -> [u8; 32] {
+    Decision::key_of_kind(24).sha256()
+}

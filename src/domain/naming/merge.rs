@@ -1,0 +1,254 @@
+//! Renames a computer, or merges two records of the same computer. The keys move first, a limited number in each log
+//! entry. Everything else moves after the last key.
+
+use strongroom_values::ids::MachineId;
+use strongroom_values::sealed::sealed_bytes;
+use strongroom_values::typed::lower;
+
+use crate::approvals::{RequestedAction, endings};
+use crate::compliance::upload;
+use crate::computers::devices::enrolled::has_no_device;
+use crate::computers::edit::{AccessEdit, edit_id, indexed_users};
+use crate::computers::exemption::Exemption;
+use crate::computers::inventory::InventoryRecord;
+use crate::computers::keys::{batch, shared};
+use crate::computers::names::MachineName;
+use crate::computers::names::aliases::{self, index_rows};
+use crate::computers::need::keep;
+use crate::computers::past::{self, Fact, MachinePast};
+use crate::computers::{self, Computer, MachineAccess, MachineRecord, UserMachine, access_of, basics, life};
+use crate::context::{ApplyError, Context};
+use crate::filing::misfiled;
+use crate::filing::refile::{self, REFILED_PER_ENTRY_MAX};
+use crate::keys::rotation::first_keys_of;
+use crate::keys::sealer::KeyPlace;
+use crate::keys::sources::KeySources;
+use crate::keys::{self, KeyRecord};
+use crate::salvage::keys::SALVAGED_PER_ENTRY_MAX_BYTES;
+use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
+use crate::trail::AuditEvent;
+
+/// Renames `from`. The old name becomes free for another computer, unless a device has enrolled or checked in under it.
+pub(crate) fn rename(context: &mut Context<'_>, from: &MachineId, to: &MachineId) -> Result<(), ApplyError> {
+    move_all(context, from, to, true, !has_no_device(context.state, from)?)?;
+    context.audit(AuditEvent::MachineRenamed { machine: to.clone(), name: from.clone() });
+    Ok(())
+}
+
+/// Merges `from` into `into`. Both names resolve to the merged computer from now on.
+pub(crate) fn join(context: &mut Context<'_>, from: &MachineId, into: &MachineId) -> Result<(), ApplyError> {
+    join_as(context, from, into, true)
+}
+
+/// Like [`join`], for a record that has nothing but keys. Its name becomes free for another computer.
+pub(crate) fn join_keys(
+    context: &mut Context<'_>,
+    from: &MachineId,
+    into: &MachineId,
+) -> Result<(), ApplyError> {
+    join_as(context, from, into, false)
+}
+
+fn join_as(
+    context: &mut Context<'_>,
+    from: &MachineId,
+    into: &MachineId,
+    keeps_name: bool,
+) -> Result<(), ApplyError> {
+    move_all(context, from, into, false, keeps_name)?;
+    context.audit(AuditEvent::MachinesJoined { machine: into.clone(), name: from.clone() });
+    Ok(())
+}
+
+fn move_all(
+    context: &mut Context<'_>,
+    from: &MachineId,
+    into: &MachineId,
+    is_rename: bool,
+    keeps_name: bool,
+) -> Result<(), ApplyError> {
+    batch::flush(context, from)?;
+    batch::flush(context, into)?;
+    let keys = next_keys(context, from)?;
+    if !keys.is_empty() {
+        let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
+        let (moved, from_record) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
+        // The remaining keys may never follow, so a partial move must carry approval requirements along.
+        let is_partial = first_keys_of(context.state, from, keys.len() + 1)?.len() > keys.len();
+        if is_partial {
+            keys.iter().try_for_each(|key| keep::keep_with_key(context, key, false))?;
+        }
+        begin(context, from, into, is_rename)?;
+        for (old, new) in keys.iter().zip(&moved) {
+            keep::note_former_machine(context, old)?;
+            misfiled::note_merged(context, &from_record, new)?;
+            refile::store(context, old, new)?;
+            let mut sources = KeySources::read(context.state, new.id)?;
+            sources
+                .claims
+                .iter_mut()
+                .filter(|claim| claim.machine == *from)
+                .for_each(|claim| claim.machine = into.clone());
+            context.state.put(&sources);
+        }
+        edit_id(context, into, |access| {
+            keys.iter().for_each(|key| access.copy_restrictions(&from_record, key.id));
+        })?;
+        if is_partial {
+            return Err(ApplyError::Unfinished);
+        }
+    }
+    begin(context, from, into, is_rename)?;
+    let (from_past, from_names) =
+        (MachinePast::read(context.state, from)?, past::names(context.state, from)?);
+    join_rest(context, context.state.required(&from.row_key())?, into, is_rename || keeps_name)?;
+    if is_rename {
+        // What the steps of the rename have recorded under the new name is not the computer's past.
+        past::delete(context.state, into)?;
+        from_past.store_for(context.state, into);
+        past::note(context.state, into, Fact::Names(from_names), context.at)?;
+    }
+    for row in aliases::alias_rows(into, from) {
+        if row.is_told == keeps_name {
+            context.state.delete::<MachineName>(&row.key());
+        } else {
+            context.state.put(&row);
+        }
+    }
+    let mut fingerprints = Vec::from_iter(keys.iter().map(|key| key.fingerprint));
+    for id in access_of(context, into)?.row.shared {
+        fingerprints.extend(keys::key(context.state, id)?.map(|key| key.fingerprint));
+    }
+    Ok(fingerprints
+        .into_iter()
+        .try_for_each(|fingerprint| shared::update_shared_marks(context, fingerprint))?)
+}
+
+/// Records that the keys of `from` are moving to `into`. A rename also copies the retirements and the Lost status.
+fn begin(
+    context: &mut Context<'_>,
+    from: &MachineId,
+    into: &MachineId,
+    is_rename: bool,
+) -> Result<(), StateError> {
+    let (existing, from_record) = (computers::machine(context.state, into)?, access_of(context, from)?);
+    basics::note_machine(context, existing, into)?;
+    edit_id(context, into, |access| {
+        if access.absorbing.replace(from.clone()).is_none() && is_rename {
+            access.life = from_record.row.life;
+        }
+    })
+}
+
+/// The next keys of a computer, as many as one command can move.
+fn next_keys(context: &Context<'_>, machine: &MachineId) -> Result<Vec<KeyRecord>, StateError> {
+    let (mut keys, mut bytes) = (first_keys_of(context.state, machine, REFILED_PER_ENTRY_MAX)?, 0);
+    keys.retain(|key| {
+        bytes += sealed_bytes(&key.sealed, &key.sealed_package);
+        bytes <= SALVAGED_PER_ENTRY_MAX_BYTES
+    });
+    Ok(keys)
+}
+
+/// Moves everything except the keys from `from` to `into`, and deletes `from`. A retired `into` is reactivated only if
+/// `from` is not retired and `may_reactivate` is set.
+pub(crate) fn join_rest(
+    context: &mut Context<'_>,
+    from: MachineRecord,
+    into: &MachineId,
+    may_reactivate: bool,
+) -> Result<(), StateError> {
+    let machine: MachineRecord = context.state.required(&into.row_key())?;
+    past::join(context.state, &from, &machine)?;
+    let domain = delete_names(context, &from.id)?;
+    let mut edit = AccessEdit::without_caller(context, &machine)?;
+    let mut from_record = Computer::read(context.state, &from.id)?;
+    // A record has only one serial number. If that of `from` differs and keeps resolving to the computer, keep it as a
+    // former id, so that a release or a purge frees it.
+    if let Some((into_serial, from_serial)) = edit.access.serial.as_ref().zip(from_record.serial.clone())
+        && !(into_serial.has_host_of(&from_serial) || from.id.has_host_of(&from_serial))
+        && computers::names::resolve(context.state, &from_serial, "")?.id() == from.id
+    {
+        from_record.former_ids.push(from_serial);
+    }
+    move_labels(context, &from_record, into)?;
+    // One computer is in use if either of its records is.
+    if may_reactivate && from_record.life.retirement().is_none() {
+        life::commands::end_retirement(context, &mut edit, false);
+    }
+    edit.access.absorb(from_record);
+    let assignments_before = edit.access.assignments.clone();
+    edit.access.assignments.bound();
+    keep::keep_with_machine(context, &mut edit.access, &assignments_before)?;
+    // Cancel any request to clear the Lost status of either record: its approver did not know of the other.
+    [&from.id, into]
+        .into_iter()
+        .try_for_each(|id| endings::strike(context, &RequestedAction::EndLoss, id))?;
+    for user in indexed_users(context.state, &from)?.values() {
+        context.state.delete::<UserMachine>(&UserMachine::row_key(user, &from.id));
+    }
+    context.state.delete::<MachineAccess>(&from.id.row_key());
+    join_records(context, (from, &domain), machine)?;
+    edit.finish(context)
+}
+
+/// Deletes the index rows for a computer's names, and returns its domain.
+fn delete_names(context: &mut Context<'_>, id: &MachineId) -> Result<String, StateError> {
+    let domain = computers::names::domain_of(context.state, id)?;
+    for name in index_rows(context.state, id)? {
+        context.state.delete::<MachineName>(&name.key());
+    }
+    Ok(domain)
+}
+
+/// Moves the reports, the inventory, the exemption and the `domain` of `from` to `machine`, and deletes `from`.
+fn join_records(
+    context: &mut Context<'_>,
+    (from, domain): (MachineRecord, &str),
+    mut machine: MachineRecord,
+) -> Result<(), StateError> {
+    let (id, into) = (from.id, &machine.id.clone());
+    for user in &from.users {
+        context.state.delete::<UserMachine>(&UserMachine::row_key(user, &id));
+    }
+    machine.first_seen = machine.first_seen.min(from.first_seen);
+    let owed = [machine.rotation_owed_since, from.rotation_owed_since];
+    machine.rotation_owed_since = owed.into_iter().flatten().min();
+    context.state.put(&machine);
+    context.state.delete::<MachineRecord>(&id.row_key());
+
+    upload::join(context, &id, into)?;
+    if let Some(from_inventory) = computers::inventory(context.state, &id)? {
+        let into_description = computers::inventory(context.state, into)?.map(|row| row.description);
+        let description = into_description.map_or_else(
+            || from_inventory.description.clone(),
+            |into_description| into_description.or(&from_inventory.description),
+        );
+        let record = InventoryRecord { machine: into.clone(), description };
+        past::replace_inventory(context.state, into, Some(&record), context.at)?;
+        context.state.delete::<InventoryRecord>(&id.row_key());
+    }
+    if let Some(exemption) = computers::exemption(context.state, &id)? {
+        context.state.delete::<Exemption>(&id.row_key());
+        if computers::exemption(context.state, into)?.is_none() {
+            context.state.put(&Exemption { machine: into.clone(), ..exemption });
+        }
+    }
+    basics::note_domain(context, into, domain)?;
+    index_rows(context.state, into)?.iter().for_each(|name| context.state.put(name));
+    Ok(())
+}
+
+/// Points the index rows for the serial number, former ids and other names of `from` at `into`.
+fn move_labels(context: &mut Context<'_>, from: &MachineAccess, into: &MachineId) -> Result<(), StateError> {
+    for row in aliases::name_rows(from) {
+        if context.state.row::<MachineName>(&row.key())?.is_some() {
+            context.state.delete::<MachineName>(&row.key());
+            // A computer needs no index row for its own host name.
+            if row.host != lower(into.parts().0) {
+                context.state.put(&MachineName { machine: into.clone(), ..row });
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! Selects the computers of a bulk reveal by names or filters. As with a scope, agents' reports have no influence.
+
+use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::limits::UNIT_MAX_BYTES;
+
+use crate::computers::names::find_by_name;
+use crate::computers::scope::Members;
+use crate::computers::{self, MachineRecord};
+use crate::policy::document::Policy;
+use crate::policy::patterns::{PatternSet, PatternTargets, is_of_people};
+use crate::state::{Rows, RowsExt as _, StateError};
+
+/// Computers that one step of a search reads. Writes to the database wait during a step.
+const STEP_MACHINES: usize = 2_000;
+
+/// Selects among the computers that are not retired.
+#[derive(Debug)]
+pub struct Filter {
+    members: Members,
+    /// A computer must match all of these.
+    patterns: Vec<PatternSet>,
+}
+
+impl Filter {
+    /// The filter for the `members` that match `pattern`, `group` and the OU `unit`. An empty string matches all.
+    ///
+    /// # Errors
+    /// [`Invalid`] for the field `pattern`, `group` or `unit`.
+    pub fn new(
+        members: Members,
+        policy: &Policy,
+        [pattern, group, unit]: [&str; 3],
+    ) -> Result<Self, Invalid> {
+        if pattern.len() > UNIT_MAX_BYTES || is_of_people(pattern) || pattern.contains('/') {
+            return Err(Invalid::new(
+                "pattern",
+                "This is not a pattern for computer names. Write it as PC-0001 or PC-*, without an OU or a \
+                 user.",
+            ));
+        }
+        if unit.len() > UNIT_MAX_BYTES || is_of_people(unit) {
+            return Err(Invalid::new(
+                "unit",
+                "This is not an OU. Write it as a path, such as corp.example/Laptops/London.",
+            ));
+        }
+        let unit = if unit.is_empty() { String::new() } else { format!("{unit}/") };
+        let given = [pattern, unit.as_str()].into_iter().filter(|text| !text.is_empty());
+        let patterns = given.map(|text| PatternSet::new([text])).collect();
+        Ok(Self { members: members.narrowed(group, policy)?, patterns })
+    }
+
+    /// The matches in the next batch of computers after `after`, and where to continue if there may be more.
+    pub fn step(
+        &self,
+        rows: &dyn Rows,
+        after: Option<&MachineId>,
+    ) -> Result<(Vec<MachineId>, Option<MachineId>), StateError> {
+        let after = after.map(MachineId::row_key);
+        let batch: Vec<MachineRecord> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
+        let next = batch.get(STEP_MACHINES - 1).map(|last| last.id.clone());
+        let mut found = Vec::new();
+        for MachineRecord { id, .. } in batch {
+            let (imported, access) = (computers::inventory(rows, &id)?, computers::access(rows, &id)?);
+            let targets = PatternTargets::without_reports(&id, imported.as_ref(), access.as_ref());
+            if access.is_none_or(|access| access.life.retirement().is_none())
+                && (!self.members.is_limited() || self.members.matches(&targets))
+                && self.patterns.iter().all(|pattern| pattern.matches(&targets))
+            {
+                found.push(id);
+            }
+        }
+        Ok((found, next))
+    }
+}
+
+/// The computer among `members` that `name` refers to; `None` if there is none, or several.
+pub fn named(rows: &dyn Rows, members: &Members, name: &str) -> Result<Option<MachineId>, StateError> {
+    let Ok(name) = MachineId::called(name) else { return Ok(None) };
+    let scoped = members.over(rows);
+    if computers::machine(&scoped, &name)?.is_some() {
+        return Ok(Some(name));
+    }
+    let mut found = Vec::new();
+    for id in find_by_name(&scoped, &name)? {
+        found.extend(computers::machine(&scoped, &id)?.map(|machine| machine.id));
+    }
+    Ok(found.pop().filter(|_| found.is_empty()))
+}
