@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 use strongroom_domain::notify::{RECEIVERS_MAX, check_receiver_name};
-use strongroom_domain::trail::event::is_event;
+use strongroom_domain::trail::is_event;
 use strongroom_values::ids::Invalid;
 
 use super::read::FieldReader;

@@ -1,26 +1,47 @@
-//! The domain: which keys are escrowed, who may see them, and what is recorded of it. It is pure: no async,
-//! no I/O, no clock, no randomness.
+//! The domain: which keys are escrowed, who may see them, and what is recorded of it. It is pure: no async, no I/O, no
+//! clock, no randomness.
 //!
-//! The node that receives a secret checks it with [`strongroom_values::secrets::canonical`] and seals it. The [`command`](crate::dispatch::action) with the sealed
-//! secret goes to the leader, which [applies](crate::dispatch) it. That gives the answer, and the changed rows for the log.
-//! [`reports`] read the same rows.
+//! The node that receives a secret checks it with [`strongroom_values::secrets::canonical`] and seals it. The
+//! [command](dispatch::Command) with the sealed secret goes to the leader, which applies it. That gives the answer, and
+//! the changed rows for the log.
 //!
-//! A topic imports only those below it; a test keeps that order. Each declares its own rows, and reads them in its `lookup`.
+//! Each topic has a folder with its rows, commands, rules, audit events and queries. A topic uses only those below it
+//! in this table, and a test keeps that order. Where a change matters to a higher topic, the lower one returns or
+//! [notes](context) what has happened, and [`dispatch`] passes that on.
 //!
 //! | module | what it is for |
 //! |---|---|
 //! | `testing` | a replica in memory, for tests |
-//! | [`apply`](crate::dispatch) | the effect of each command, by the same topics |
-//! | [`reports`] | lookups, the search, and reports for people |
-//! | [`command`](crate::dispatch::action) | the commands and their answers |
-//! | `salvage` | the changes that come back from a lost history |
-//! | [`audit`] | the audit chain, the journals of nodes without a quorum, and notifications |
-//! | [`compliance`] | the compliance policy, exemptions, and the verdict on a machine |
-//! | [`access`] | who is who, and who gets a key: names, devices, people, invitations, scopes, reveals |
-//! | [`keys`] | escrowed keys, their rotation and their sources |
-//! | [`machines`](crate::computers) | machines, and what devices and imports say about them |
-//! | [`policy`] | which role may do what, and the policy of reveals |
-//! | [`cluster`] | members, the keyring, backups, and the clusters that this one has replaced |
+//! | [`dispatch`] | the list of all commands and replies, and the topic that applies each |
+//! | [`search`] | finds keys and computers by what a caller says |
+//! | [`reports`] | reports on the fleet, and the census |
+//! | [`salvage`] | brings back keys and changes from a lost history |
+//! | [`trail`] | reads, verifies and expires the audit trail, across all topics |
+//! | [`backups`] | backups, drills, restores, and recovery from one node |
+//! | [`corrections`] | an officer's corrections, purges and erasures |
+//! | [`imports`] | keys and computers from other systems, and the undo of an import |
+//! | [`directory`] | imported accounts: leavers, joiners and released names |
+//! | [`reveals`] | who is shown a key, with or without a quorum |
+//! | [`escrow`] | stores a key, and settles its conflicts with stored ones |
+//! | [`access`] | an officer's changes to the users and devices of a computer |
+//! | [`naming`] | labels, renames and merges of computers |
+//! | [`compliance`] | uploaded reports, the compliance policy, exemptions, and the verdict |
+//! | [`filing`] | the place and the state of a stored key, and its rotation |
+//! | [`enrolment`] | enrolment keys, and the enrolment of devices |
+//! | [`computers`] | everything that is known of a computer, and how it is changed |
+//! | [`ties`] | **the rule of who gets a key** |
+//! | [`people`] | the names of a person, staff profiles, invitations and sessions |
+//! | [`cluster`] | members, the keyring, and offline recipients |
+//! | [`policy`] | the policy for keys |
+//! | [`import_log`] | what each import has done, and how much it may change |
+//! | [`revocation`] | certificate revocation lists |
+//! | [`approvals`] | two-person control |
+//! | [`notify`] | how far each receiver of notifications has come |
+//! | [`denials`] | the limit on denied requests |
+//! | [`context`] | the rows, time, caller and log position of a command |
+//! | [`audit`] | chains the events of any topic |
+//! | [`keys`] | the stored keys |
+//! | [`callers`] | who calls, what each role may do, and why a caller is denied |
 //! | [`state`] | tables, rows and feature levels |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]

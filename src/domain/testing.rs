@@ -15,22 +15,22 @@ use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
 use crate::audit::expiry::AuditExpiry;
-use crate::audit::{self, AuditRecord};
 use crate::callers::source::{Credential, RecordedSource, Source};
+use crate::cluster::NodeRecord;
 use crate::cluster::members::Initialize;
-use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::computers::reported::MachineReport;
 use crate::dispatch::{Action, Command, Reply};
 use crate::escrow::Escrow;
 use crate::imports::key_rows::{EscrowAnswer, ImportedKey};
-use crate::keys::KeyRecord;
 use crate::keys::sealer::{KeyPlace, Resealed, Sealer, Sealing};
-use crate::policy;
+use crate::keys::{KeyRecord, KeyringRecord};
 use crate::policy::commands::SetPolicy;
 use crate::reveals::Reveal;
 use crate::salvage::unapplied::{EntryRows, Unapplied};
 use crate::state::memory::Memory;
 use crate::state::{Row, State, StateError};
+use crate::trail::AuditRecord;
+use crate::{audit, policy};
 
 /// A state, and the index of the last entry that was applied to it.
 pub struct TestReplica {
@@ -48,7 +48,7 @@ impl TestReplica {
     /// A new cluster.
     pub fn new() -> Self {
         let mut replica = Self { state: Memory::new(), index: 0 };
-        assert_eq!(replica.apply(Role::Node, initialize(1)), Reply::Initialized);
+        assert_eq!(replica.apply(Role::Node, initialize(1)), Reply::Done);
         replica
     }
 
@@ -76,7 +76,7 @@ impl TestReplica {
 
     /// Takes one step of the expiry of audit records. Returns the last expired record.
     pub fn expire_on(&mut self, on: u64) -> u64 {
-        assert_eq!(self.apply_at(Role::Node, day(on), Action::ExpireAudit), Reply::AuditExpired);
+        assert_eq!(self.apply_at(Role::Node, day(on), Action::ExpireAudit), Reply::Done);
         self.expiry().last.sequence
     }
 

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::callers::source::Source;
 use strongroom_domain::cluster;
+use strongroom_domain::cluster::ClusterEvent;
 use strongroom_domain::dispatch::unchecked;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::trail::AuditEvent;
@@ -161,7 +162,10 @@ impl CutOver {
         }
         if cluster::cluster(&state)?.is_some() {
             let command = unchecked::of_node(&state, Source::new(node, ""), now)?;
-            let event = AuditEvent::ClusterUpgraded { from_level: level, executed_again: executed };
+            let event = AuditEvent::Cluster(ClusterEvent::ClusterUpgraded {
+                from_level: level,
+                executed_again: executed,
+            });
             unchecked::audit(&mut state, position, &command, event)?;
         }
         storage.state_store.snapshot_with(&state, position, membership, &self.new_folder()?)

@@ -4,10 +4,10 @@ use bytes::{Buf as _, Bytes};
 use strongroom_domain::callers::reason::{Problem, Reason};
 use strongroom_domain::callers::source::Credential;
 use strongroom_domain::callers::{Operation, allows, must_name_user};
-use strongroom_domain::cluster::{self, KeyringRecord};
+use strongroom_domain::cluster::{self, ClusterEvent};
 use strongroom_domain::dispatch::{Action, Command, Reply, unchecked};
 use strongroom_domain::escrow::Escrow;
-use strongroom_domain::keys;
+use strongroom_domain::keys::{self, KeyringRecord};
 use strongroom_domain::reveals::Reveal;
 use strongroom_domain::reveals::decide::reason_for;
 use strongroom_domain::salvage::keys::SalvagedKey;
@@ -62,7 +62,7 @@ impl<'a> OldEntry<'a> {
                 let reply = old.apply(state, self.position)?;
                 if matches!(reply, Reply::FeatureLevel(_)) && raised > *level {
                     *level = raised;
-                    let event = AuditEvent::FeatureLevelRaised { level: raised };
+                    let event = AuditEvent::Cluster(ClusterEvent::FeatureLevelRaised { level: raised });
                     unchecked::audit(state, self.position, &old.command, event)?;
                 }
             } else if *level == LEVEL_OF_0_4 {

@@ -9,13 +9,13 @@ use serde::de::DeserializeOwned;
 use strongroom_domain::approvals::reveal::Approval;
 use strongroom_domain::approvals::switch::Control;
 use strongroom_domain::approvals::{Listed, Request};
+use strongroom_domain::audit::Heads;
 use strongroom_domain::audit::expiry::AuditExpiry;
-use strongroom_domain::audit::{AuditRecord, Heads};
 use strongroom_domain::backups::BackupRecord;
 use strongroom_domain::callers::denial::Denial;
 use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom_domain::cluster::{ClusterRecord, DepartedNode, NodeRecord, ResealRecord};
 use strongroom_domain::compliance::exemptions::ExemptionTally;
 use strongroom_domain::compliance::policy::CompliancePolicyRecord;
 use strongroom_domain::computers::devices::agent_record::AgentRecord;
@@ -26,7 +26,7 @@ use strongroom_domain::computers::names::MachineName;
 use strongroom_domain::computers::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
 use strongroom_domain::computers::usage::Usage;
 use strongroom_domain::computers::{MachineRecord, UserMachine};
-use strongroom_domain::context::requests::{RequestRow, RequestSlot};
+use strongroom_domain::context::requests::RequestSlot;
 use strongroom_domain::denials::DenialTally;
 use strongroom_domain::directory::lookup::DirectoryRun;
 use strongroom_domain::enrolment::certificates::UsedCertificates;
@@ -35,7 +35,7 @@ use strongroom_domain::import_log::limit::UserChanges;
 use strongroom_domain::import_log::totals::ImportChanges;
 use strongroom_domain::keys::past::KeyPast;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
+use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineKey, OlderKey};
 use strongroom_domain::notify::ReceiverRecord;
 use strongroom_domain::people::Person;
 use strongroom_domain::people::invitations::{
@@ -58,6 +58,7 @@ use strongroom_domain::state::features::{FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::keyed::{Keyed, KeyedRow};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Row, Rows, Table};
+use strongroom_domain::trail::AuditRecord;
 use strongroom_rows::encoding::FormatError;
 use strongroom_rows::{StateError, Tables, record};
 use strongroom_store::StoreError;
@@ -74,6 +75,7 @@ use crate::old::{self};
 /// kept further fields of its rows.
 const HOST: u8 = 33;
 const AUDIT: u8 = 9;
+const POLICY: u8 = 14;
 
 /// Whether an earlier release has stored `rows`, so that they must be [loaded] before anything can read them.
 pub fn is_of_earlier_release(rows: &dyn Rows) -> Result<bool, StateError> {
@@ -169,7 +171,14 @@ pub(crate) fn load_row(
         }
         (10, _) => {
             let FurtherFields { denial, is_for_other_user, .. } = further()?;
-            row.changed(|row| RequestRow { denial, is_for_other_user, ..row })
+            let policy = old
+                .get(POLICY, ONLY_ROW)?
+                .map(|policy| decode_row(&policy))
+                .transpose()
+                .map_err(unreadable(POLICY))?;
+            let converted = old::replies::convert(value, (denial, is_for_other_user), policy.as_ref());
+            row.add(&converted.map_err(unreadable(table))?);
+            Ok(())
         }
         (13, _) => {
             let proofs_since = further()?.proofs_since;
@@ -222,7 +231,7 @@ pub(crate) fn load_row(
         (8, _) => row.same::<UserMachine>(),
         (11, _) => row.same::<RequestSlot>(),
         (12, _) => row.same::<DepartedNode>(),
-        (14, _) => row.same::<PolicyRecord>(),
+        (POLICY, _) => row.same::<PolicyRecord>(),
         (15, _) => row.same::<RevealTally>(),
         (17, _) => row.same::<ReconciledEntry>(),
         (18, _) => row.same::<KeyHistory>(),

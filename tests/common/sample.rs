@@ -1,10 +1,11 @@
 //! Sample commands that fill a state.
 
 use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::cluster::members::Initialize;
-use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::dispatch::{Action, Command};
 use strongroom_domain::escrow::Escrow;
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::reveals::Reveal;
 use strongroom_values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
 use strongroom_values::sealed::{Fingerprint, Sealed};

@@ -5,8 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use strongroom_client::RecoveredKey;
-use strongroom_domain::audit::{self, AUDIT_PAGE_MAX, AuditRecord, line};
-use strongroom_domain::trail::{self, AuditEvent};
+use strongroom_domain::audit::{self, AUDIT_PAGE_MAX};
+use strongroom_domain::backups::BackupEvent;
+use strongroom_domain::cluster::ClusterEvent;
+use strongroom_domain::filing::KeyEvent;
+use strongroom_domain::import_log::ImportEvent;
+use strongroom_domain::reveals::RevealEvent;
+use strongroom_domain::trail::{self, AuditEvent, AuditRecord};
 use strongroom_protocol::proto::{NodeStatus, ReadAuditRequest, StatusResponse};
 use strongroom_replication::storage::StorageOptions;
 use strongroom_store::directory::DataDir;
@@ -75,11 +80,11 @@ pub async fn audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> V
     records.retain(|record| {
         !matches!(
             record.event,
-            AuditEvent::NodeMoved { .. }
-                | AuditEvent::ChangeSalvaged { .. }
-                | AuditEvent::UsersImported { .. }
-                | AuditEvent::ClusterUpgraded { .. }
-                | AuditEvent::JournalMissing { .. }
+            AuditEvent::Cluster(ClusterEvent::NodeMoved { .. })
+                | AuditEvent::Backups(BackupEvent::ChangeSalvaged { .. })
+                | AuditEvent::Imports(ImportEvent::UsersImported { .. })
+                | AuditEvent::Cluster(ClusterEvent::ClusterUpgraded { .. })
+                | AuditEvent::Cluster(ClusterEvent::JournalMissing { .. })
         )
     });
     records
@@ -93,7 +98,7 @@ async fn chain_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<A
         for read in page.records {
             let _judging = Judging;
             assert!(link(&read.line).expect("a record").genuine, "record {} at node {node}", read.seq);
-            records.push(line::read(&read.line).expect("a known event").0);
+            records.push(AuditRecord::from_line(&read.line).expect("a known event").0);
         }
     }
     let _judging = Judging;
@@ -111,8 +116,8 @@ pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHe
 /// change of the leader, so they may come while trails are compared.
 pub fn settled(mut records: Vec<AuditRecord>) -> Vec<AuditRecord> {
     let is_salvaged = |last: &mut AuditRecord| {
-        matches!(last.event, AuditEvent::KeySalvaged { .. })
-            || matches!(last.event, AuditEvent::ChangeSalvaged { .. })
+        matches!(last.event, AuditEvent::Keys(KeyEvent::KeySalvaged { .. }))
+            || matches!(last.event, AuditEvent::Backups(BackupEvent::ChangeSalvaged { .. }))
     };
     while records.pop_if(is_salvaged).is_some() {}
     records
@@ -122,8 +127,8 @@ pub fn settled(mut records: Vec<AuditRecord>) -> Vec<AuditRecord> {
 pub fn named(records: &[AuditRecord]) -> BTreeMap<JournalPlace, usize> {
     let mut named = BTreeMap::new();
     for record in records {
-        if let AuditEvent::RevealReconciled { place, .. } | AuditEvent::RevealRepeated { place, .. } =
-            &record.event
+        if let AuditEvent::Reveals(RevealEvent::RevealReconciled { place, .. })
+        | AuditEvent::Reveals(RevealEvent::RevealRepeated { place, .. }) = &record.event
         {
             *named.entry(*place).or_default() += 1;
         }
@@ -142,8 +147,10 @@ pub fn shown(records: &[AuditRecord]) -> BTreeMap<String, usize> {
     let mut shown = BTreeMap::new();
     for record in records {
         let reason = match &record.event {
-            AuditEvent::Reveal { reason, denied: None, .. } => reason,
-            AuditEvent::RevealReconciled { reveal, .. } if reveal.was_shown() => &reveal.reason,
+            AuditEvent::Reveals(RevealEvent::Reveal { reason, denied: None, .. }) => reason,
+            AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) if reveal.was_shown() => {
+                &reveal.reason
+            }
             _ => continue,
         };
         *shown.entry(reason.clone()).or_default() += 1;

@@ -8,6 +8,7 @@ use std::process::Output;
 use serde_json::Value;
 use strongroom_client::{Client, Deposit};
 use strongroom_domain::audit::line;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_protocol::proto::{AuditFilter, Consistency, ReadAuditRequest};
 use strongroom_values::ids::{KeyId, NodeId, Timestamp, UserName};
 
@@ -243,7 +244,7 @@ async fn tampering_with_an_export_is_detected() {
     );
 
     // By somebody who knows how records are hashed; with nothing new in the cluster, and with something new.
-    let mut record = line::read(export.last().expect("one")).expect("a record").0;
+    let mut record = AuditRecord::from_line(export.last().expect("one")).expect("a record").0;
     record.by.name = "somebody-else".to_owned();
     let foreign = with(&|lines| {
         lines.pop();

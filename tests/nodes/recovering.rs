@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use strongroom_domain::filing::KeyEvent;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::trail::AuditEvent;
 use strongroom_protocol::proto::{FindRequest, StatusResponse};
 use strongroom_trail::ChainHead;
@@ -193,10 +195,11 @@ async fn keys_lost_by_a_rolled_back_majority_return_with_the_node_that_has_them(
     let given_back = |status: &StatusResponse| status.nodes.iter().all(|node| node.states_set_aside == 0);
     test.cluster.wait_for("nothing left aside", SOON, &ALL, given_back).await.expect("all is given back");
     let trail = trail::audit_after(&test, restored, ChainHead::default()).await;
-    let salvaged = trail.iter().filter(|record| matches!(record.event, AuditEvent::KeySalvaged { .. }));
+    let salvaged =
+        trail.iter().filter(|record| matches!(record.event, AuditEvent::Keys(KeyEvent::KeySalvaged { .. })));
     assert_eq!(salvaged.count(), lost.len(), "each on record once");
     let seen = trail.iter().filter(|record| {
-        matches!(&record.event, AuditEvent::RevealReconciled { reveal, .. } if reveal.reason == "before the loss")
+        matches!(&record.event, AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) if reveal.reason == "before the loss")
     });
     assert_eq!(seen.count(), 2, "who saw what is on record again");
     for (deposit, receipt) in &kept {

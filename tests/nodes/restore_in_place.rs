@@ -9,8 +9,10 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use strongroom_client::{Client, ClientError, Deposit};
 use strongroom_config::Config;
-use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::audit;
+use strongroom_domain::backups::BackupEvent;
 use strongroom_domain::cluster;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_domain::trail::{self, AuditEvent};
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use strongroom_node::raft::recovery::Allowed;
@@ -204,10 +206,15 @@ async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
     let after = apply_through_a_crash(&mut test).await;
     let (cluster, events) = audit_of(&test, 1).await;
     assert_eq!(cluster.to_string(), after);
-    let recovered: Vec<_> =
-        events.iter().filter(|event| matches!(event, AuditEvent::ClusterRecovered { .. })).collect();
+    let recovered: Vec<_> = events
+        .iter()
+        .filter(|event| matches!(event, AuditEvent::Backups(BackupEvent::ClusterRecovered { .. })))
+        .collect();
     let previous = ClusterId(before.parse().expect("an id"));
-    assert_eq!(recovered, [&AuditEvent::ClusterRecovered { survivor: 1, lost: vec![2, 3], previous }]);
+    assert_eq!(
+        recovered,
+        [&AuditEvent::Backups(BackupEvent::ClusterRecovered { survivor: 1, lost: vec![2, 3], previous })]
+    );
 
     test.cluster.start(1).await.expect("serves");
     test.cluster.wait_settled(&[1]).await.expect("alone");

@@ -5,6 +5,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use strongroom_client::Deposit;
+use strongroom_domain::filing::KeyEvent;
 use strongroom_domain::trail::AuditEvent;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::server::offline::OfflineDisk;
@@ -113,7 +114,8 @@ async fn missing_keys_are_salvaged_from_the_disk_of_an_old_node() {
     let recovered = desk.recover(taken, "locked out", None).await.expect("shown");
     assert!(same(&recovered.secret, &other.secret), "what came under its id meanwhile");
     let trail = audit_after(&test, 1, ChainHead::default()).await;
-    let salvaged = trail.iter().filter(|record| matches!(record.event, AuditEvent::KeySalvaged { .. }));
+    let salvaged =
+        trail.iter().filter(|record| matches!(record.event, AuditEvent::Keys(KeyEvent::KeySalvaged { .. })));
     assert_eq!(salvaged.count(), lost.len(), "each is on record once");
 }
 

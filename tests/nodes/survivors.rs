@@ -8,6 +8,7 @@ use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::callers::scope::Scope;
 use strongroom_domain::callers::source::{Credential, Source, Subject};
 use strongroom_domain::dispatch::{AccessAction, Action, Command};
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::trail::AuditEvent;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
@@ -117,7 +118,7 @@ async fn without_a_quorum_the_survivor_with_the_newer_state_decides() {
     }
     assert_eq!(recorded(&test, &five).await, once(&["by gRPC", "by portal"]));
     for record in audit_after(&test, 1, ChainHead::default()).await {
-        if let AuditEvent::RevealReconciled { reveal, .. } = record.event {
+        if let AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) = record.event {
             assert_eq!(reveal.source.node, fresh, "the record names the node that decided: {reveal:?}");
         }
     }

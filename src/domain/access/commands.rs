@@ -11,32 +11,45 @@ use crate::computers::devices::TrustLevel;
 use crate::computers::devices::enrolled::{DeviceRecord, devices_of};
 use crate::computers::edit::{AccessEdit, edit};
 use crate::computers::names::aliases;
-use crate::computers::{self, Computer, MachineRecord, reported_volumes};
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::computers::{self, Computer, ComputerEvent, MachineRecord, reported_volumes};
+use crate::context::{ApplyError, Context};
 use crate::enrolment;
 use crate::filing::copies;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
 use crate::people::UserNames;
 use crate::state::{Row, RowsExt as _, StateExt as _};
+use crate::ties::TieEvent;
 use crate::ties::account::Account;
 use crate::ties::assignments::Assignment;
 use crate::ties::suspension::Suspension;
-use crate::trail::AuditEvent;
 
 /// Most users that officers can assign to one computer. This leaves room for assignments from devices and imports.
 const OFFICER_ASSIGNMENTS_MAX: usize = 32;
+
+/// An officer's change to a computer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MachineChange {
+    /// Assign a user, who gets the newest key of each drive.
+    AddUser(UserName),
+    /// End all assignments of a person, and ask the device to rotate its keys.
+    RemoveUser(UserName),
+    /// Trust a device that chose its own name.
+    AcceptDevice(DeviceId),
+    /// End the assignments of such a device, withhold its keys, and revoke it if it is enrolled.
+    RejectDevice(DeviceId),
+    /// Forget the devices that have enrolled under the computer's names, so that another can enrol or check in.
+    Release,
+    /// Assign a user, who gets this key.
+    AddUserWithKey(UserName, KeyId),
+}
 
 pub(crate) fn apply(
     context: &mut Context<'_>,
     id: &MachineId,
     change: &MachineChange,
-) -> Result<Reply, ApplyError> {
+) -> Result<(), ApplyError> {
     context.check_role(Operation::ChangeAssignments, "change the users and devices of machines")?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     let machine = computers::machine(context.state, id)?;
     let machine = || machine.ok_or_else(|| Refusal::unknown_machine(id));
     match change {
@@ -52,7 +65,7 @@ pub(crate) fn apply(
         // This needs no stored computer, because a device may have enrolled and never checked in.
         MachineChange::Release => release(context, id)?,
     }
-    requests::remember(context, Reply::AccessChanged)
+    Ok(())
 }
 
 /// Ties `user` to `key`, or else to the newest key of each drive.
@@ -82,7 +95,7 @@ fn add_user(
     }
     access.assignments.assign(&account, &keys, context.by(), context.at);
     edit.finish(context)?;
-    context.audit(AuditEvent::UserAdded { machine: id.clone(), user: user.clone(), key_id: key });
+    context.audit(TieEvent::UserAdded { machine: id.clone(), user: user.clone(), key_id: key });
     Ok(())
 }
 
@@ -130,11 +143,11 @@ fn remove_user(
         access.assignments.end(at, EndCause::Removed, |own| own.is_called(&theirs))
     })?;
     // The user could have read these keys on the computer, so they count as disclosed and must be rotated.
-    let keys = keys_of(context.state, machine)?;
+    let keys = keys_of(context.state, &machine.id)?;
     let disclosed: Vec<KeyRecord> = access.current_keys(&keys).map(|stored| stored.key.clone()).collect();
     let to_rotate = disclosed.iter().map(|key| key.id).collect();
     disclosed.iter().try_for_each(|key| copies::disclose(context, key, at))?;
-    context.audit(AuditEvent::UserRemoved { machine: machine.id.clone(), user: user.clone(), to_rotate });
+    context.audit(TieEvent::UserRemoved { machine: machine.id.clone(), user: user.clone(), to_rotate });
     Ok(())
 }
 
@@ -155,7 +168,7 @@ pub(crate) fn set_trust_level(
     if device.standing == standing {
         return Ok(());
     }
-    let keys = keys_of(context.state, machine)?;
+    let keys = keys_of(context.state, &machine.id)?;
     let is_escrowed_by_device = |key: &&KeyRecord| {
         device.proved.contains(&key.id)
             && key.escrowed_by == device.identity
@@ -177,7 +190,7 @@ pub(crate) fn set_trust_level(
         }
         access.request_volume_check();
     })?;
-    context.audit(AuditEvent::DeviceSettled { machine: machine.id.clone(), device: id, accepted });
+    context.audit(ComputerEvent::DeviceSettled { machine: machine.id.clone(), device: id, accepted });
     if accepted {
         others::reconsider(context, &context.state.required(&machine.id.row_key())?, id)?;
     }
@@ -207,23 +220,6 @@ fn release(context: &mut Context<'_>, machine: &MachineId) -> Result<(), ApplyEr
         context.state.delete::<DeviceRecord>(&key);
     }
     former_ids.iter().for_each(|former| aliases::free_id(context, machine, former));
-    context.audit(AuditEvent::MachineReleased { machine: machine.clone() });
+    context.audit(ComputerEvent::MachineReleased { machine: machine.clone() });
     Ok(())
-}
-
-/// An officer's change to a computer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MachineChange {
-    /// Assign a user, who gets the newest key of each drive.
-    AddUser(UserName),
-    /// End all assignments of a person, and ask the device to rotate its keys.
-    RemoveUser(UserName),
-    /// Trust a device that chose its own name.
-    AcceptDevice(DeviceId),
-    /// End the assignments of such a device, withhold its keys, and revoke it if it is enrolled.
-    RejectDevice(DeviceId),
-    /// Forget the devices that have enrolled under the computer's names, so that another can enrol or check in.
-    Release,
-    /// Assign a user, who gets this key.
-    AddUserWithKey(UserName, KeyId),
 }

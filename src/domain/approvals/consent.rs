@@ -7,13 +7,12 @@ use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 
 use super::request::{CHANGES_MAX, LISTED_MAX, REQUESTS_MAX, REQUESTS_OF_ONE_MAX, UserChange};
 use super::{Listed, Request, RequestedAction, endings, switch};
+use crate::approvals::ApprovalEvent;
 use crate::callers::denial::Denial;
 use crate::context::{ApplyError, Context};
 use crate::denials;
-use crate::people::setup::{self, profiles_of_setup};
 use crate::state::StateError;
 use crate::state::keyed::KeyedRow as _;
-use crate::trail::AuditEvent;
 
 /// A controlled action: what a command is about to do, and on whose behalf. It is used to find the matching approval in
 /// the queue of requests, or to request one.
@@ -26,6 +25,8 @@ pub(crate) struct ControlledAction {
     /// Whether the caller is the requester. Only then can the command count as approving someone else's request for the
     /// same action.
     is_by_caller: bool,
+    /// When the action can no longer be taken, whether or not it is approved.
+    expires_at: Option<Timestamp>,
 }
 
 /// Proof that a requester and an approver have both agreed to an action.
@@ -38,26 +39,15 @@ pub(crate) struct Consent {
 
 impl ControlledAction {
     /// An action that the caller requests.
-    pub fn of(
-        context: &Context<'_>,
-        deed: RequestedAction,
-        machine: Option<&MachineId>,
-    ) -> Result<Self, StateError> {
-        let requester = (context.by().clone(), setup::is_by_setup(context.state, &context.command.source)?);
+    pub fn of(context: &Context<'_>, deed: RequestedAction, machine: Option<&MachineId>) -> Self {
+        let requester = (context.by().clone(), context.is_by_setup);
         let entry = machine.map(|machine| Listed { machine: machine.clone(), users: UserChange::default() });
-        Ok(Self { deed, entry, requester, is_by_caller: true })
+        Self { deed, entry, requester, is_by_caller: true, expires_at: None }
     }
 
-    /// An action on behalf of `inviter`, whose invitation token the caller has presented.
-    pub fn of_inviter(
-        context: &Context<'_>,
-        deed: RequestedAction,
-        inviter: &Identity,
-    ) -> Result<Self, StateError> {
-        // An invitation does not record which profile created it, so compare the inviter's name.
-        let setup_profiles = profiles_of_setup(context.state)?;
-        let needs_root = setup_profiles.iter().any(|profile| profile.name == inviter.name);
-        Ok(Self { deed, entry: None, requester: (inviter.clone(), needs_root), is_by_caller: false })
+    /// An admission, which counts as the request of whoever has made the invitation. It expires with that invitation.
+    pub fn of_inviter(deed: RequestedAction, requester: (Identity, bool), expires_at: Timestamp) -> Self {
+        Self { deed, entry: None, requester, is_by_caller: false, expires_at: Some(expires_at) }
     }
 
     /// Adds the change that the action makes to the users of its computer.
@@ -73,8 +63,8 @@ impl ControlledAction {
             let second = if self.is_requester_of(&request) {
                 request.granted_by.clone()
             } else {
-                let may_approve = self.is_by_caller
-                    && request.check_second(context.state, context.by(), &context.command.source)?.is_ok();
+                let may_approve =
+                    self.is_by_caller && request.check_officer(context.by(), context.is_by_setup).is_ok();
                 may_approve.then(|| context.by().clone())
             };
             if let Some(second) = second
@@ -193,8 +183,9 @@ impl ControlledAction {
             return Err(Denial::QueueFull.into());
         }
         let id = RequestId::derived(&[b"request", &context.heads.audit.hash]);
-        let request = Request::new(id, self.deed.clone(), self.requester.clone(), context.at);
-        context.audit(AuditEvent::RequestMade {
+        let mut request = Request::new(id, self.deed.clone(), self.requester.clone(), context.at);
+        request.expires_at = self.expires_at.map_or(request.expires_at, |end| end.min(request.expires_at));
+        context.audit(ApprovalEvent::RequestMade {
             request: id,
             kind: request.deed.kind().to_owned(),
             what: request.deed.to_string(),
@@ -260,7 +251,7 @@ pub(crate) fn require_unconsumed_approval(
     if !switch::is_on(context.state)? || context.by().role == Role::Node {
         return Ok(None);
     }
-    find_or_request_approval(context, ControlledAction::of(context, deed, machine)?).map(Some)
+    find_or_request_approval(context, ControlledAction::of(context, deed, machine)).map(Some)
 }
 
 /// Returns the approval for the action. If there is none, queues a request and fails the command.
@@ -290,7 +281,7 @@ pub(crate) fn store(context: &mut Context<'_>, request: Request) -> Request {
 }
 
 pub(crate) fn audit_decision(context: &mut Context<'_>, request: &Request, granted: bool) {
-    context.audit(AuditEvent::RequestDecided {
+    context.audit(ApprovalEvent::RequestDecided {
         request: request.id,
         kind: request.deed.kind().to_owned(),
         what: request.deed.to_string(),

@@ -1,28 +1,29 @@
 //! Invalidates requests and approvals. That happens when one is used, is rejected or expires, when the requester or
 //! approver is revoked or their name is released, when a CA publishes a revocation list, and after a restore.
 
+use std::collections::BTreeSet;
+
 use strongroom_values::ids::{Identity, MachineId, Role, Timestamp};
 
 use super::consent::store;
 use super::request::REQUESTS_MAX;
 use super::reveal::{APPROVALS_MAX, Approval};
 use super::{Listed, Request, RequestedAction};
-use crate::cluster::recipients::OfflineRecipients;
-use crate::compliance::exemptions::end_exemption_requests;
 use crate::context::Context;
 use crate::state::keyed::KeyedRow as _;
-use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
 
 /// The maximum number of listed computers that one command deletes from ended requests. A later command continues.
 const DELETED_PER_ENTRY_MAX: usize = 4_096;
-/// The number of exemptions that are read at once.
-pub(crate) const PAGE_ROWS: usize = 1_024;
+
+/// The people who have lost their access during this command. Topics that have requests of their own end them too.
+#[derive(Default)]
+pub(crate) struct Leavers(pub BTreeSet<String>);
 
 /// Cancels the requests of `person` and takes back their grants. Returns whether there were any.
 pub(crate) fn end_consents_of(context: &mut Context<'_>, person: &str) -> Result<bool, StateError> {
-    let has_lost_access = |by: &Identity| by.role != Role::Node && by.person() == person;
-    Ok(end_consents(context, &has_lost_access)? | end_exemption_requests(context, &has_lost_access)?)
+    context.notes_mut::<Leavers>().0.insert(person.to_owned());
+    end_consents(context, &|by| by.role != Role::Node && by.person() == person)
 }
 
 /// Cancels the requests of everyone whom `has_lost_access` selects, and takes back their grants. Returns whether there
@@ -74,9 +75,6 @@ pub(crate) fn end_requests(
     is_ended: impl Fn(&Request) -> bool,
 ) -> Result<(), StateError> {
     for request in Request::queue(context.state, context.at)?.into_iter().filter(is_ended) {
-        if let RequestedAction::AddRecipient { recipient } = &request.deed {
-            drop_waiting_recipients(context, |waiting| waiting == recipient)?;
-        }
         store(context, Request { expires_at: Timestamp(0), ..request });
     }
     delete_ended(context).map(drop)
@@ -105,7 +103,7 @@ pub(crate) fn strike(
 pub(super) fn delete_ended(context: &mut Context<'_>) -> Result<usize, StateError> {
     let (mut remaining, mut budget) = (0, DELETED_PER_ENTRY_MAX);
     for request in Request::list(context.state, &[], None, REQUESTS_MAX)? {
-        if !request.is_open(context.state, context.at)? {
+        if !request.is_open(context.at) {
             for entry in request.listed(context.state, None, budget)? {
                 Listed::delete(context.state, &request.key_of(&entry.machine));
                 budget -= 1;
@@ -118,18 +116,4 @@ pub(super) fn delete_ended(context: &mut Context<'_>) -> Result<usize, StateErro
         remaining += 1;
     }
     Ok(remaining)
-}
-
-/// Removes the selected recipients from [`OfflineRecipients`], if they are still awaiting approval.
-pub(crate) fn drop_waiting_recipients(
-    context: &mut Context<'_>,
-    is_dropped: impl Fn(&str) -> bool,
-) -> Result<(), StateError> {
-    let Some(OfflineRecipients(mut recipients)) = context.state.row(ONLY_ROW)? else { return Ok(()) };
-    let count = recipients.len();
-    recipients.retain(|entry| entry.waits_until().is_none() || !is_dropped(&entry.recipient));
-    if recipients.len() < count {
-        context.state.put(&OfflineRecipients(recipients));
-    }
-    Ok(())
 }

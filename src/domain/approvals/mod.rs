@@ -4,28 +4,26 @@
 //! id. An approver reviews the request and grants it. The requester then repeats the command, which uses up the
 //! approval.
 //!
-//! | module | contents |
-//! |---|---|
-//! | [`request`] | the actions that require approval, and the queue of requests |
-//! | [`reveal`] | requests to reveal a single key |
-//! | [`briefing`](crate::reveals::briefing) | what the approver of such a request is told, and can confirm |
-//! | [`unlisted`](crate::reveals::unlisted) | the key that an end user asks for by its first digits or its computer's name |
-//! | [`many`](crate::reveals::many) | bulk reveals: many keys with one approval |
-//! | [`second`] | who may approve |
-//! | [`need`](crate::computers::need) | which keys require approval, and why one person cannot remove that requirement |
-//! | `targets` | the names, OUs and users of a computer that the policy's patterns are matched against |
+//! The approver is somebody other than the requester, or root on a node, who can read every key anyway. The profile
+//! that `setup` leaves approves nothing, and only root approves its requests,
+//! because anybody who has worked on that host may have a copy.
 //!
-//! A request to reveal one key has a [row of its own](reveal::Approval), because a node without a quorum decides it
-//! too. Invitations and exemptions also keep their released row types. All of them follow [`second`], and are cancelled
-//! as `apply::control::endings` describes.
+//! | file | contents |
+//! |---|---|
+//! | `switch` | switches the control on and off |
+//! | `request` | the actions that require approval, the queue of requests, and who may grant one |
+//! | `reveal` | requests for a single key, which have their own rows because a node without a quorum decides them too |
+//! | `consent` | asks for an approval, and uses it up |
+//! | `endings` | cancels requests and takes back grants |
 
 pub(crate) mod consent;
 pub(crate) mod endings;
+mod events;
 pub mod request;
 pub mod reveal;
 pub mod switch;
 
+pub use self::events::ApprovalEvent;
 pub use self::request::{Listed, Request, RequestedAction};
 pub use self::reveal::{open_reveals, reveal_request};
 pub use self::switch::is_on;
-

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::certificates::PublicKeyHash;
 use strongroom_values::ids::{Identity, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
 use strongroom_values::order::Order as _;
+use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 use uuid::Uuid;
 
 use crate::callers::invitee::{Invitee, Seat};
-use crate::people::invitations;
-use crate::policy;
+use crate::callers::{is_second, shared_profile_refusal};
 use crate::state::keyed::KeyedRow;
-use crate::state::{Rows, RowsExt as _, State, StateError, Table};
+use crate::state::{Rows, State, StateError, Table};
 
 /// Most stored requests.
 pub const REQUESTS_MAX: usize = 256;
@@ -239,27 +239,38 @@ impl Request {
     }
 
     fn open(rows: &dyn Rows, prefix: &[u8], at: Timestamp) -> Result<Vec<Self>, StateError> {
-        let mut open = Vec::new();
-        for request in Self::list(rows, prefix, None, REQUESTS_MAX)? {
-            if request.is_open(rows, at)? {
-                open.push(request);
-            }
-        }
+        let mut open = Self::list(rows, prefix, None, REQUESTS_MAX)?;
+        open.retain(|request| request.is_open(at));
         open.order_by_key(|request| request.asked_at);
         Ok(open)
     }
 
-    pub(crate) fn is_open(&self, rows: &dyn Rows, at: Timestamp) -> Result<bool, StateError> {
-        Ok(at < self.expires_at
-            && match &self.deed {
-                RequestedAction::SetPolicy { replaces, .. } => policy::policy_version(rows)? == *replaces,
-                RequestedAction::Admit { invitation, .. } => {
-                    let invitation: Option<invitations::InvitationRecord> =
-                        rows.row(&invitation.row_key())?;
-                    invitation.map(|record| record.end(rows, at)).transpose()? == Some(None)
-                }
-                _ => true,
-            })
+    /// Whether the request has not ended by the time `at`.
+    pub(crate) fn is_open(&self, at: Timestamp) -> bool {
+        at < self.expires_at
+    }
+
+    /// Checks that `by` may grant a request that is not for keys: an officer other than the requester, or root on a node,
+    /// who can read every key anyway.
+    pub(crate) fn check_officer(&self, by: &Identity, is_by_setup: bool) -> Result<(), Refusal> {
+        let admits_approver =
+            matches!(&self.deed, RequestedAction::Admit { invitee, .. } if invitee.is_person(&by.name));
+        let why = match by.role {
+            Role::Node => return Ok(()),
+            Role::Officer if !is_second(by, &self.asked_by.person()) => {
+                "you cannot approve your own request. Ask another officer, or run the command as root on a \
+                 node with --as-node"
+            }
+            Role::Officer if admits_approver => "you cannot approve your own access. Ask another officer",
+            Role::Officer if self.needs_root => {
+                "this request was made with the profile that `setup` created, so only root on a node can \
+                 approve it. Run the command there with --as-node"
+            }
+            Role::Officer if is_by_setup => return Err(shared_profile_refusal()),
+            Role::Officer => return Ok(()),
+            _ => "only an officer can approve this request, or root on a node with --as-node",
+        };
+        Err(Refusal::Denied(why.to_owned()))
     }
 
     /// Grants the request `id` in a `state` that is thrown away, so that a dry run can show what would follow.

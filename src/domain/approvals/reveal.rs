@@ -6,7 +6,6 @@ use strongroom_values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timest
 use strongroom_values::refusal::Refusal;
 
 use crate::callers::denial::Denial;
-use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::{joined, row};
 use crate::state::{Rows, RowsExt as _};
 

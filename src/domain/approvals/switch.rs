@@ -1,16 +1,15 @@
-//! The stored switch for two-person control. `access::approvals` explains what the switch does.
+//! The stored switch for two-person control.
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Identity, Timestamp};
 
 use super::{RequestedAction, consent, endings};
+use crate::approvals::ApprovalEvent;
 use crate::callers::Operation;
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::context::{ApplyError, Context};
 use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError, Table};
-use crate::trail::AuditEvent;
 
 /// The switch for two-person control. It is stored apart from the policy, because a script written for an older release
 /// replaces the whole policy, and would drop the switch.
@@ -38,24 +37,21 @@ pub fn is_on(rows: &dyn Rows) -> Result<bool, StateError> {
 }
 
 /// Switches two-person control on or off. Switching it off requires approval.
-pub(crate) fn switch(context: &mut Context<'_>, is_on: bool) -> Result<Reply, ApplyError> {
+pub(crate) fn switch(context: &mut Context<'_>, is_on: bool) -> Result<(), ApplyError> {
     context.check_role_or_member(Operation::SetPolicy, "switch two-person control")?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     if !is_on {
         consent::require_approval(context, RequestedAction::EndControl, None)?;
     }
     set(context, is_on)?;
-    requests::remember(context, Reply::Noted)
+    Ok(())
 }
 
-pub(crate) fn set(context: &mut Context<'_>, is_on: bool) -> Result<(), StateError> {
-    if self::is_on(context.state)? != is_on {
+pub(crate) fn set(context: &mut Context<'_>, on: bool) -> Result<(), StateError> {
+    if is_on(context.state)? != on {
         // Requests and approvals from before the switch must not be used under the new rules.
         endings::end_requests(context, |_| true)?;
-        Control { is_on, since: context.at, by: context.by().clone() }.put(context.state, ONLY_ROW);
-        context.audit(AuditEvent::ControlSwitched { is_on });
+        Control { is_on: on, since: context.at, by: context.by().clone() }.put(context.state, ONLY_ROW);
+        context.audit(ApprovalEvent::ControlSwitched { is_on: on });
     }
     Ok(())
 }

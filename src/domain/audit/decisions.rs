@@ -1,21 +1,19 @@
 //! What the cluster has decided about, so that a change from a lost history does not override a later decision.
 
 use strongroom_rows::StateError;
-use strongroom_values::ids::{DeviceId, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use strongroom_values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp, UserName};
 use strongroom_values::typed::lower;
 
-use crate::salvage::LostChange;
 use crate::state::decision::Decision;
 use crate::state::keyed::KeyedRow;
 use crate::state::{Rows, State};
-use crate::trail::AuditEvent;
 
 /// A subject for which the cluster stores the time of its last decision. A salvage compares that time with the time of
 /// a lost change.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Subject<'a> {
+pub enum Subject<'a> {
     /// This exact change has already been salvaged.
-    Change(&'a LostChange),
+    Change(&'a [u8]),
     /// The device with this name was revoked, or the computer was released or purged.
     Enrolment(&'a MachineId),
     /// The device was accepted.
@@ -48,30 +46,6 @@ pub(crate) enum Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// The subjects that `event` decides about, if a caller in `role` causes it.
-    pub(crate) fn decided_by(event: &'a AuditEvent, role: Role) -> Vec<Self> {
-        use AuditEvent::*;
-        match event {
-            AccountSwitched { name, is_enabled: true } => vec![Self::Account(name)],
-            MachinePurged { machine, .. } => vec![Self::Enrolment(machine), Self::Purge(machine)],
-            DeviceRevoked { machine } | MachineReleased { machine } => {
-                vec![Self::Enrolment(machine)]
-            }
-            DeviceSettled { device, accepted: true, .. } => vec![Self::Device(*device)],
-            KeyStateChanged { state, .. } if state.is_disputed_or_withdrawn() => Vec::new(),
-            KeyStateChanged { key_id, import, .. } | KeyMoved { key_id, import, .. } => [Self::Key(*key_id)]
-                .into_iter()
-                .chain(import.is_none().then_some(Self::Filing(*key_id)))
-                .collect(),
-            // Only an officer's reactivation clears the Lost status, because a thief may have started the computer.
-            MachineReactivated { machine } if role != Role::Officer => vec![Self::Retirement(machine)],
-            MachineReactivated { machine } => vec![Self::Retirement(machine), Self::Loss(machine)],
-            UserAdded { machine, user, .. } => vec![Self::Assignment(machine, user)],
-            PersonForgotten { name, .. } => vec![Self::Person(name)],
-            _ => Vec::new(),
-        }
-    }
-
     /// When the cluster last decided about it.
     pub(crate) fn decided_at(self, rows: &dyn Rows) -> Result<Option<Timestamp>, StateError> {
         Ok(Decision::read(rows, &self.row_key())?.map(|decision| decision.at))
@@ -85,7 +59,7 @@ impl<'a> Subject<'a> {
         let start = Decision::key_of_kind;
         let of = |number, machine: &MachineId| start(number).text(&lower(machine.as_str()));
         let canonical = match self {
-            Self::Change(change) => start(1).bytes(&change.to_bytes()),
+            Self::Change(change) => start(1).bytes(change),
             // A device may enrol with its domain or without it.
             Self::Enrolment(machine) => start(2).text(&lower(machine.parts().0)),
             Self::Device(device) => start(3).uuid(device.0),
@@ -103,5 +77,23 @@ impl<'a> Subject<'a> {
             Self::Home(key, machine) => of(21, machine).uuid(key.0),
         };
         canonical.sha256()
+    }
+}
+
+/// What the audit records of one command say.
+#[derive(Default)]
+pub(crate) struct Decided {
+    /// The row keys of the subjects.
+    pub subjects: Vec<[u8; 32]>,
+    pub has_ending: bool,
+    pub has_erasure: bool,
+}
+
+impl Decided {
+    pub fn add(&mut self, subjects: &[Subject<'_>], ends_right: bool) {
+        self.subjects.extend(subjects.iter().map(|subject| subject.row_key()));
+        self.has_ending |= ends_right;
+        self.has_erasure |=
+            subjects.iter().any(|subject| matches!(subject, Subject::Purge(_) | Subject::Person(_)));
     }
 }

@@ -1,6 +1,6 @@
-//! The expiry of old audit records: where the trail begins, and what is due to be deleted.
+//! The expiry of old audit records: where the trail begins.
 //!
-//! One log entry moves the beginning of the trail and appends an [`AuditEvent::AuditExpired`], which names the
+//! One log entry moves the beginning of the trail and appends an [`AuditExpired`](crate::trail::TrailEvent::AuditExpired), which names the
 //! last expired record by number and hash. That record is the evidence that the earlier ones were not removed by
 //! somebody else. It always comes after the beginning that it names, so every trail contains its own evidence.
 //!
@@ -12,10 +12,9 @@ use strongroom_trail::ChainHead;
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 
-use crate::context::Context;
-use crate::state::rows::{ONLY_ROW, row};
-use crate::state::{StateError, StateExt as _};
 use super::lookup;
+use crate::state::rows::{ONLY_ROW, row};
+use crate::state::{State, StateError, StateExt as _};
 
 /// Days in which nothing expires after the period was shortened, so that a mistake can be taken back.
 pub const GRACE_DAYS: u64 = 7;
@@ -54,9 +53,9 @@ impl AuditExpiry {
 row!(AuditExpiry, AuditExpiry, |_| ONLY_ROW.to_vec());
 
 /// Pauses the expiry of further records for [`GRACE_DAYS`].
-pub(crate) fn pause(context: &mut Context<'_>) -> Result<(), StateError> {
-    let paused_until = Timestamp(context.at.0.saturating_add(GRACE_DAYS * DAY_MS));
-    let expiry = lookup::audit_expiry(context.state)?;
-    context.state.put(&AuditExpiry { paused_until, ..expiry });
+pub(crate) fn pause(state: &mut dyn State, now: Timestamp) -> Result<(), StateError> {
+    let paused_until = Timestamp(now.0.saturating_add(GRACE_DAYS * DAY_MS));
+    let expiry = lookup::audit_expiry(state)?;
+    state.put(&AuditExpiry { paused_until, ..expiry });
     Ok(())
 }

@@ -2,8 +2,6 @@
 
 use strongroom_values::named;
 
-use crate::trail::AuditEvent;
-
 /// A kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventKind {
@@ -44,90 +42,3 @@ named!(EventKind, "event":
     Backups = "backups",
     Cluster = "cluster",
 );
-
-impl AuditEvent {
-    /// Its kind. There is no catch-all arm, so a new event must get one.
-    pub fn kind(&self) -> EventKind {
-        use AuditEvent::*;
-        match self {
-            Reveal { denied: None, .. } | RevealRepeated { .. } => EventKind::KeysShown,
-            RevealReconciled { reveal, .. } if reveal.was_shown() => EventKind::KeysShown,
-            Reveal { .. } | RevealReconciled { .. } | DenialsUnrecorded { .. } => EventKind::KeysDenied,
-            ApprovalAsked { .. }
-            | ApprovalAskedAgain { .. }
-            | ApprovalAskReconciled { .. }
-            | ApprovalDecided { .. }
-            | ApprovalDecisionReconciled { .. }
-            | ApprovalRefused { .. }
-            | ApprovalUsed { .. }
-            | ApprovalUsedAgain { .. }
-            | RequestMade { .. }
-            | RequestDecided { .. } => EventKind::Approvals,
-            ExemptionDecided { .. } | ExemptionRequested { .. } => EventKind::Exemptions,
-            CompliancePolicySet { .. } | PolicySet { .. } => EventKind::Policy,
-            // Readers expect a policy in every record of the kind `Policy`, and the switch of control has none.
-            AccessRevoked { .. }
-            | DeviceSettled { .. }
-            | InvitationApproved { .. }
-            | InvitationUsed { .. }
-            | InvitationWithdrawn { .. }
-            | Invited { .. }
-            | MachineReleased { .. }
-            | PeopleImported { .. }
-            | PersonForgotten { .. }
-            | PersonReleased { .. }
-            | RecipientAdded { .. }
-            | RecipientRemoved { .. }
-            | RecipientRequested { .. }
-            | UserAdded { .. }
-            | UserRemoved { .. }
-            | UsersRestored { .. }
-            | TiesResumed { .. }
-            | ChangeSalvaged { .. }
-            | BlockLifted { .. }
-            | ControlSwitched { .. } => EventKind::Access,
-            PersonBound { .. } | SignedIn { .. } => EventKind::SignIns,
-            ComputerEnrolled { .. }
-            | DeviceEnrolled { .. }
-            | DeviceRevoked { .. }
-            | EnrolmentKeyCreated { .. }
-            | EnrolmentKeyRevoked { .. } => EventKind::Enrolment,
-            // As changes of access, the records of one import would fill that list of the evidence.
-            EscrowConflict { .. }
-            | ImportBegun { .. }
-            | ImportUndone { .. }
-            | KeyConfirmed { .. }
-            | KeyMoved { .. }
-            | KeySalvaged { .. }
-            | KeyStateChanged { .. }
-            | MachineLost { .. }
-            | MachinePurged { .. }
-            | MachineReactivated { .. }
-            | MachineRenamed { .. }
-            | MachineRetired { .. }
-            | MachinesJoined { .. }
-            | PurgeRequested { .. }
-            | RotationRequested { .. }
-            | UsersImported { .. }
-            | AccountSwitched { .. }
-            | UnusualRecovery { .. }
-            | DriveChanged { .. } => EventKind::Machines,
-            BackupDrilled { .. } | BackupExported | ClusterRecovered { .. } | ClusterRestored { .. } => {
-                EventKind::Backups
-            }
-            AuditExpired { .. }
-            | AuthorityAdopted
-            | ClusterInitialized
-            | DataKeysDropped { .. }
-            | FeatureLevelRaised { .. }
-            | JournalMissing { .. }
-            | KeyringRotated { .. }
-            | NodeAdmitted { .. }
-            | NodeRemoved { .. }
-            | ReceiverForgotten { .. }
-            | RevocationListStored { .. }
-            | NodeMoved { .. }
-            | ClusterUpgraded { .. } => EventKind::Cluster,
-        }
-    }
-}

@@ -1,20 +1,14 @@
 //! The audit chain: every record carries the hash of the one before it. Whoever holds the newest hash can
-//! find a record that was altered, removed, moved or slipped in.
+//! find a record that was altered, removed, moved or slipped in. Each topic declares its own events, and
+//! [`trail`](crate::trail) reads them all.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `record`, [`event`](crate::trail::event) | the records, and what they are about |
-//! | [`facts`] | what each event says of machines, keys, users and outcome, for filters and exports |
-//! | [`kind`] | the kinds of events that auditors ask for |
-//! | [`context`](crate::trail::context) | the approver of a reveal, and the policy before a change |
-//! | [`evidence`](crate::trail::evidence) | the counts and lists of a report for a period |
-//! | [`line`](mod@line) | a record as a line of an export, and its hash |
-//! | [`expiry`] | where the trail begins once old records have expired |
-//! | [`query`](crate::trail::query) | reads the trail in pages |
-//! | `whereabouts` | the machines that the key of a reveal has belonged to |
-//! | [`journal`](crate::reveals::journal) | the decisions of a node without a quorum |
-//! | [`key_requests`](crate::trail::key_requests) | recent requests for keys, and what became of them |
-//! | [`notify`](crate::notify) | how far each receiver of notifications has come in the trail |
+//! | `record` | a record, and what a topic must say about its events |
+//! | `facts`, `kind` | what an event is about, for filters and exports |
+//! | `line` | a record as a line of an export, and its hash |
+//! | `expiry` | where the trail begins once old records have expired |
+//! | `decisions` | what the cluster has decided about, for a later salvage |
 
 pub(crate) mod decisions;
 pub mod expiry;
@@ -28,8 +22,10 @@ use serde::{Deserialize, Serialize};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::Timestamp;
 
+pub use self::facts::Facts;
+pub use self::kind::EventKind;
 pub use self::lookup::{AUDIT_PAGE_MAX, audit_expiry, heads};
-pub use self::record::AuditRecord;
+pub use self::record::{Event, Record};
 use crate::state::rows::{ONLY_ROW, row};
 
 /// The values that move with every entry: one row.

@@ -1,19 +1,46 @@
 //! An audit record.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use strongroom_trail::ChainHead;
-use strongroom_values::ids::{Identity, LogPosition, Timestamp};
+use strongroom_values::ids::{Identity, LogPosition, Role, Timestamp};
 
-use super::lookup::AUDIT_PAGE_MAX;
-use crate::callers::denial::{Denial, DenialCause};
+use super::decisions::Subject;
+use super::line::{Details, parts_of};
+use super::{EventKind, Facts};
+use crate::callers::denial::Denial;
 use crate::callers::source::RecordedSource;
-use crate::state::rows::{number_key, row};
-use crate::state::{self, Rows, RowsExt as _, StateError};
-use crate::trail::AuditEvent;
+use crate::state::rows::number_key;
+use crate::state::{Row, Table, Unscoped};
+
+/// The audit events of one topic: an enum whose variants have named fields, and are stored by their
+/// [names](strongroom_rows::record::NAMED).
+///
+/// The line of a record is made from the names of its event and its fields. So from 0.5.0 on those never change, and a new
+/// field is left out of the line while it has its default. No two topics have an event of the same name.
+pub trait Event: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
+    /// What it says about machines, keys, users and its outcome.
+    fn facts(&self) -> Facts<'_>;
+
+    /// Its kind.
+    fn kind(&self) -> EventKind {
+        self.facts().kind
+    }
+
+    /// What it has decided about, if a caller with this role has caused it.
+    fn decides(&self, _: Role) -> Vec<Subject<'_>> {
+        Vec::new()
+    }
+
+    /// Its name and its details, as in a line.
+    fn parts(&self) -> (String, Details) {
+        parts_of(self)
+    }
+}
 
 /// One link of the audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditRecord<E = AuditEvent> {
+pub struct Record<E> {
     /// Counts from 1 without gaps.
     pub sequence: u64,
     /// Hash of the record before (zeros for the first).
@@ -38,35 +65,19 @@ pub struct AuditRecord<E = AuditEvent> {
     pub copied: Option<String>,
 }
 
-impl AuditRecord {
-    /// The records after `sequence` (0 for all), in order; at most `limit` and [`AUDIT_PAGE_MAX`] of them.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn after(rows: &dyn Rows, sequence: u64, limit: usize) -> Result<Vec<Self>, StateError> {
-        rows.rows(&[], Some(&number_key(sequence)), limit.min(AUDIT_PAGE_MAX))
-    }
-
+impl<E: Event> Record<E> {
     /// The head of the chain once this record is appended.
     pub fn head(&self) -> ChainHead {
         ChainHead { sequence: self.sequence, hash: self.hash() }
     }
+}
 
-    /// The cause, if this is a denied reveal. A journal has only the text of its denials.
-    pub fn denial_cause(&self) -> Option<DenialCause> {
-        if let Some(denial) = self.denial {
-            return denial.cause();
-        }
-        match &self.event {
-            AuditEvent::Reveal { denied, .. } => DenialCause::of(denied.as_ref()?),
-            AuditEvent::RevealReconciled { reveal, .. } => {
-                DenialCause::of(&reveal.denied.as_ref()?.to_string())
-            }
-            _ => None,
-        }
+impl<E: Event> Row for Record<E> {
+    const TABLE: Table = Table::Audit;
+
+    fn key(&self) -> Vec<u8> {
+        number_key(self.sequence)
     }
 }
 
-impl state::Unscoped for AuditRecord {}
-
-row!(AuditRecord, Audit, |record| number_key(record.sequence));
+impl<E: Event> Unscoped for Record<E> {}

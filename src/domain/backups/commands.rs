@@ -7,33 +7,45 @@ use super::{BackupPoint, BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreClu
 use crate::approvals::endings;
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::audit::expiry;
+use crate::backups::BackupEvent;
 use crate::callers::Operation;
 use crate::cluster::lineage::Lineage;
 use crate::cluster::{self, ClusterRecord, NodeRecord, keyring, members};
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::context::{ApplyError, Context};
 use crate::notify::ReceiverRecord;
 use crate::people::invitations::revoke::revoke_at_restore;
 use crate::policy;
-use crate::reveals::journal::{JournalEntry, reconcile};
+use crate::reveals::journal::JournalEntry;
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{Row as _, RowsExt as _, StateExt as _};
 use crate::ties::suspension;
-use crate::trail::AuditEvent;
 
-pub(crate) fn apply(context: &mut Context<'_>, action: &BackupAction) -> Result<Reply, ApplyError> {
+/// The commands about backups.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupAction {
+    /// The proposing node has a verified backup in its folder.
+    Verified(BackupPoint),
+    /// The caller is about to receive a backup.
+    Export,
+    /// The proposing node has tried to restore its newest backup.
+    Drilled(DrillOutcome),
+    /// Begin a new cluster on this state. It is applied to a restored copy, and is never proposed.
+    Restore(Box<RestoreCluster>),
+    /// As [`BackupAction::Restore`], for a cluster that replaces no other.
+    RestoreCopy(Box<RestoreCluster>),
+    /// Record what a node of a replaced cluster has decided.
+    Inherit(Box<JournalEntry>),
+}
+
+pub(crate) fn apply(context: &mut Context<'_>, action: &BackupAction) -> Result<(), ApplyError> {
     let is_manual = match action {
         BackupAction::Export => true,
         BackupAction::Drilled(_) => context.by().node_id().is_none(),
-        BackupAction::Restore(_) | BackupAction::RestoreCopy(_) | BackupAction::Verified(_) => false,
-        BackupAction::Inherit(entry) => return reconcile::inherit(context, entry),
+        _ => false,
     };
     let operation = if is_manual { Operation::BackUp } else { Operation::KeepBackups };
     context.check_role(operation, &operation.to_string())?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
-    let node = context.command.source.node;
+    let node = context.source.node;
     let record =
         context.state.row(&number_key(node))?.unwrap_or(BackupRecord { node, ..BackupRecord::default() });
     match action {
@@ -41,21 +53,21 @@ pub(crate) fn apply(context: &mut Context<'_>, action: &BackupAction) -> Result<
             context.state.put(&BackupRecord { verified: Some(*backup), ..record })
         }
         BackupAction::Export => {
-            context.audit(AuditEvent::BackupExported);
+            context.audit(BackupEvent::BackupExported);
         }
         BackupAction::Drilled(outcome) => {
             let DrillOutcome { backup_index, keys_opened, .. } = *outcome;
             let fault: Option<String> =
                 outcome.fault.as_ref().map(|fault| fault.chars().take(FAULT_MAX_CHARS).collect());
-            context.audit(AuditEvent::BackupDrilled { backup_index, keys_opened, fault: fault.clone() });
+            context.audit(BackupEvent::BackupDrilled { backup_index, keys_opened, fault: fault.clone() });
             let drill = Some((context.at, DrillOutcome { backup_index, keys_opened, fault }));
             context.state.put(&BackupRecord { drill, ..record });
         }
         BackupAction::Restore(restore) => begin_cluster(context, restore, false)?,
         BackupAction::RestoreCopy(restore) => begin_cluster(context, restore, true)?,
-        BackupAction::Inherit(_) => unreachable!("answered above"),
+        BackupAction::Inherit(_) => unreachable!("`dispatch` hands it to the journal"),
     }
-    requests::remember(context, Reply::BackupRecorded)
+    Ok(())
 }
 
 /// Turns a restored state into a new cluster with one node.
@@ -82,7 +94,7 @@ fn begin_cluster(
         }
     } else {
         let fork = Fork { cluster: stored.id, index: backup.index, at: context.at };
-        Lineage::extend(context.state, fork, context.command.request)?;
+        Lineage::extend(context.state, fork, context.request)?;
     }
     for old_node in cluster::nodes(context.state)? {
         context.state.delete::<BackupRecord>(&old_node.key());
@@ -95,15 +107,14 @@ fn begin_cluster(
         context.state.delete::<Approval>(&approval.key());
     }
     // Any other approval may also have been used or withdrawn since the backup.
-    endings::drop_waiting_recipients(context, |_| true)?;
     endings::end_consents(context, &|_| true)?;
     suspension::suspend_all(context, context.heads.last_stamp.max(backup.at));
     // Pause expiry: the backup may be restored for its old audit records, or have a retention period that was changed
     // since.
     if policy::in_force(context.state)?.retention.audit_days().is_some() {
-        expiry::pause(context)?;
+        expiry::pause(context.state, context.at)?;
     }
-    context.audit(AuditEvent::ClusterRestored {
+    context.audit(BackupEvent::ClusterRestored {
         previous: stored.id,
         backup_index: backup.index,
         backup_at: backup.at,
@@ -112,21 +123,4 @@ fn begin_cluster(
     context.state.put(&NodeRecord { admitted_at: context.at, ..node.clone() });
     context.state.put(keyring);
     revoke_at_restore(context, revoked)
-}
-
-/// The commands about backups.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum BackupAction {
-    /// The proposing node has a verified backup in its folder.
-    Verified(BackupPoint),
-    /// The caller is about to receive a backup.
-    Export,
-    /// The proposing node has tried to restore its newest backup.
-    Drilled(DrillOutcome),
-    /// Begin a new cluster on this state. It is applied to a restored copy, and is never proposed.
-    Restore(Box<RestoreCluster>),
-    /// As [`BackupAction::Restore`], for a cluster that replaces no other.
-    RestoreCopy(Box<RestoreCluster>),
-    /// Record what a node of a replaced cluster has decided.
-    Inherit(Box<JournalEntry>),
 }

@@ -1,12 +1,21 @@
-//! What the cluster records about its backups. The files themselves belong to the node's module `backup`.
+//! What the cluster records about its backups, and how a new history begins on old data. The files themselves belong to
+//! the node's module `backup`.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `commands` | records backups and drills, and restores a backup |
+//! | `recover` | goes on with one node after the quorum is lost for ever |
 
 pub mod commands;
+mod events;
 pub mod recover;
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{ClusterId, NodeId, Timestamp};
 
-use crate::cluster::{self, KeyringRecord, NODES_MAX, NodeRecord};
+pub use self::events::BackupEvent;
+use crate::cluster::{self, NODES_MAX, NodeRecord};
+use crate::keys::KeyringRecord;
 use crate::state::rows::{number_key, row};
 use crate::state::{Rows, RowsExt as _, StateError};
 

@@ -6,35 +6,50 @@ use strongroom_values::lineage::Fork;
 use strongroom_values::refusal::Refusal;
 
 use crate::approvals::endings;
+use crate::backups::BackupEvent;
 use crate::callers::Operation;
 use crate::cluster::keyring::{check_keyring, check_rotates};
 use crate::cluster::lineage::Lineage;
-use crate::cluster::{self, ClusterRecord, DepartedNode, KeyringRecord};
+use crate::cluster::{self, ClusterRecord, DepartedNode};
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
+use crate::keys::KeyringRecord;
 use crate::people::invitations::revoke::revoke_at_restore;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateExt as _};
 use crate::ties::suspension;
-use crate::trail::AuditEvent;
+
+/// A new history on what one node has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoverCluster {
+    /// The identity of the new history.
+    pub cluster: ClusterId,
+    /// The node that goes on. Every other registered node has departed.
+    pub survivor: NodeId,
+    /// The keyring with a new data key, sealed to the survivor and the offline recipients alone. It must
+    /// directly follow the stored generation.
+    pub keyring: KeyringRecord,
+    /// The people whose profiles are revoked before the cluster serves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked: Vec<String>,
+}
 
 /// Begins a new cluster from the state of one surviving node, after the quorum was permanently lost.
 ///
 /// Everything stays except the cluster's id and its members. All other nodes are marked as departed, so that none of
 /// them can come back with a diverging log.
-pub(crate) fn recover(context: &mut Context<'_>, recover: &RecoverCluster) -> Result<Reply, ApplyError> {
+pub(crate) fn recover(context: &mut Context<'_>, recover: &RecoverCluster) -> Result<(), ApplyError> {
     context.check_role(Operation::RecoverCluster, "recover clusters")?;
     let RecoverCluster { cluster, survivor, keyring, revoked } = recover;
     check_keyring(keyring)?;
     let stored: ClusterRecord = context.state.required(ONLY_ROW)?;
     // A retry.
     if stored.id == *cluster {
-        return Ok(Reply::ClusterRecovered);
+        return Ok(());
     }
     check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
     let lost = members_without(context, *survivor)?;
     let fork = Fork { cluster: stored.id, index: context.position.index, at: context.at };
-    Lineage::extend(context.state, fork, context.command.request)?;
+    Lineage::extend(context.state, fork, context.request)?;
     for id in &lost {
         let journal_missing_since = cluster::node(context.state, *id)?.map(|node| node.admitted_at);
         context.state.put(&DepartedNode { id: *id, at: context.at, journal_missing_since });
@@ -44,9 +59,9 @@ pub(crate) fn recover(context: &mut Context<'_>, recover: &RecoverCluster) -> Re
     suspension::suspend_all(context, context.heads.last_stamp);
     let previous = stored.id;
     context.state.put(&ClusterRecord { id: *cluster, ..stored });
-    context.audit(AuditEvent::ClusterRecovered { survivor: *survivor, lost, previous });
+    context.audit(BackupEvent::ClusterRecovered { survivor: *survivor, lost, previous });
     revoke_at_restore(context, revoked)?;
-    Ok(Reply::ClusterRecovered)
+    Ok(())
 }
 
 /// The members other than `survivor`. Fails if `survivor` is not a member.
@@ -65,19 +80,4 @@ fn members_without(context: &Context<'_>, survivor: NodeId) -> Result<Vec<NodeId
     };
     members.remove(index);
     Ok(members)
-}
-
-/// A new history on what one node has.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RecoverCluster {
-    /// The identity of the new history.
-    pub cluster: ClusterId,
-    /// The node that goes on. Every other registered node has departed.
-    pub survivor: NodeId,
-    /// The keyring with a new data key, sealed to the survivor and the offline recipients alone. It must
-    /// directly follow the stored generation.
-    pub keyring: KeyringRecord,
-    /// The people whose profiles are revoked before the cluster serves.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub revoked: Vec<String>,
 }

@@ -238,6 +238,13 @@ pub(crate) fn role_refusal(role: Role, action: &str) -> Refusal {
     ))
 }
 
+/// The refusal of an approver who uses the profile that `setup` has left. Several people may have a copy of it.
+pub(crate) fn shared_profile_refusal() -> Refusal {
+    let why = "the profile that `setup` created cannot act as an approver. Use your personal profile, or run the \
+         command as root on a node with --as-node";
+    Refusal::Denied(why.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,13 +7,12 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Invalid, Role};
 
-use crate::policy::document::Policy;
-
 /// Most groups in a scope, which has to fit into a cookie.
 pub const SCOPE_GROUPS_MAX: usize = 16;
-
 /// The roles that can be limited. Every other role changes or audits the whole cluster, and so could escape a scope.
 pub const SCOPED_ROLES: [Role; 2] = [Role::HelpdeskAdvanced, Role::Helpdesk];
+/// Longest name of a group and longest pattern, in bytes.
+pub const PATTERN_MAX_BYTES: usize = 63;
 
 /// The names of groups, in lower case. An empty set means no limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +42,7 @@ impl Scope {
         if self.0.len() > SCOPE_GROUPS_MAX {
             return Err(Invalid::new("group", format!("at most {SCOPE_GROUPS_MAX} groups")));
         }
-        self.0.iter().try_for_each(|group| Policy::check_group_name("group", group))
+        self.0.iter().try_for_each(|group| check_group_name("group", group))
     }
 
     /// Whether the scope is limited to certain groups.
@@ -66,4 +65,22 @@ impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.groups().collect::<Vec<_>>().join(","))
     }
+}
+
+/// Checks the name of a group.
+pub(crate) fn check_group_name(field: &str, name: &str) -> Result<(), Invalid> {
+    if is_group_name(name) {
+        return Ok(());
+    }
+    let expected = format!(
+        "The name is not valid. Use 1 to {PATTERN_MAX_BYTES} letters, digits, dots, hyphens or \
+         underscores, without spaces. * and ? are wildcards."
+    );
+    Err(Invalid::new(field, expected))
+}
+
+/// Whether `pattern` can be the name of a group.
+pub(super) fn is_group_name(pattern: &str) -> bool {
+    (1..=PATTERN_MAX_BYTES).contains(&pattern.len())
+        && pattern.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-*?".contains(&b))
 }

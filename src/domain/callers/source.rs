@@ -9,6 +9,9 @@ use super::scope::Scope;
 
 /// Longest subject with its issuer, in bytes. OpenID Connect allows 255 for the subject alone.
 pub const SUBJECT_MAX_BYTES: usize = 512;
+const SUBJECT_MARK: &str = " subject=";
+/// Longest network address of a caller, in bytes: an IPv6 address with zone and port.
+pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;
 
 /// What the node that received a request knows of its caller, beyond the identity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +38,7 @@ pub enum Credential {
     /// importer.
     IssuedByHand,
     /// The key of a device that chose its own name at enrolment, or a fleet key (the check-in token of Macs). The
-    /// device is trusted only as far as it has proved keys: see `access::updates::agent`.
+    /// device is trusted only as far as it has proved keys: see `computers::devices::proofs`.
     Device(DeviceId),
     /// A [profile](crate::people::invitations::ProfileRecord) that the cluster has issued.
     Profile(DeviceId),
@@ -105,8 +108,6 @@ pub struct RecordedSource {
     pub address: String,
 }
 
-const SUBJECT_MARK: &str = " subject=";
-
 impl RecordedSource {
     /// The caller's network address alone.
     pub fn network_address(&self) -> &str {
@@ -158,9 +159,6 @@ impl fmt::Display for Subject {
         f.write_str(&self.0)
     }
 }
-
-/// Longest network address of a caller, in bytes: an IPv6 address with zone and port.
-pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;
 
 /// Checks the size limits of a caller's address, and of the subject and scope of the caller's account.
 pub(crate) fn check_source(field: &str, source: &Source) -> Result<(), Invalid> {

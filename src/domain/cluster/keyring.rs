@@ -1,35 +1,29 @@
-//! Replaces the keyring. The leader opens it and seals it again, so the rules can only check that it follows the stored one.
+//! Replaces the keyring. The leader opens it and seals it again, outside of the domain. A new keyring must be the next
+//! generation of the stored one, so that two concurrent changes cannot undo each other.
 
 use strongroom_values::ids::Invalid;
 use strongroom_values::refusal::Refusal;
 
-use super::KeyringRecord;
 use crate::callers::Operation;
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::cluster::ClusterEvent;
+use crate::context::{ApplyError, Context};
+use crate::keys::KeyringRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// Largest keyring, in bytes: tens of thousands of data keys, sealed to more members than a cluster has.
 pub const KEYRING_MAX_BYTES: usize = 1 << 20;
 
 /// Gives the keyring a new data key. Stored keys stay sealed under the older ones until they are resealed
 /// (`keys/reseal.rs`).
-pub(crate) fn rotate_keyring(
-    context: &mut Context<'_>,
-    keyring: &KeyringRecord,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn rotate_keyring(context: &mut Context<'_>, keyring: &KeyringRecord) -> Result<(), ApplyError> {
     context.check_role_or_member(Operation::RotateKeyring, "rotate the data key")?;
     check_keyring(keyring)?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
     context.state.put(keyring);
     let key_version = keyring.current_key_version;
-    context.audit(AuditEvent::KeyringRotated { key_version });
-    requests::remember(context, Reply::KeyringRotated { key_version })
+    context.audit(ClusterEvent::KeyringRotated { key_version });
+    Ok(())
 }
 
 /// Checks that `keyring` was made from the stored one. Otherwise data keys that only the stored keyring has would be

@@ -2,7 +2,8 @@
 
 use strongroom_values::ids::NodeId;
 
-use super::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use super::{ClusterRecord, DepartedNode, NodeRecord, ResealRecord};
+use crate::keys::KeyringRecord;
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -40,4 +41,9 @@ pub fn has_departed(rows: &dyn Rows, id: NodeId) -> Result<bool, StateError> {
 /// The progress of resealing, unless it never began.
 pub fn resealing(rows: &dyn Rows) -> Result<Option<ResealRecord>, StateError> {
     rows.row(ONLY_ROW)
+}
+
+/// Whether the node `id` was admitted and has not departed.
+pub fn is_member(rows: &dyn Rows, id: NodeId) -> Result<bool, StateError> {
+    Ok(node(rows, id)?.is_some() && !has_departed(rows, id)?)
 }

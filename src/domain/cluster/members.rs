@@ -1,8 +1,4 @@
-//! Nodes and the keyring that is sealed to them: initialising a cluster, adding and removing nodes, recovering on one
-//! surviving node, and rotating the data key.
-//!
-//! The leader opens the keyring and seals it again, outside of the domain. Apply requires a new keyring to be the next
-//! generation of the stored one, so that two concurrent changes cannot undo each other.
+//! Creates the cluster, and adds, moves and removes nodes.
 //!
 //! A removed node can still open everything that was sealed until its removal. So the keyring that excludes it must
 //! have a new data key.
@@ -12,18 +8,17 @@ use strongroom_values::ids::{ClusterId, ClusterName, Invalid, NodeId, Role, Time
 use strongroom_values::refusal::Refusal;
 
 use super::keyring::{check_follows, check_keyring, check_rotates};
-use super::{ClusterRecord, DepartedNode, KeyringRecord, NODES_MAX, NodeRecord, lookup};
+use super::{ClusterRecord, DepartedNode, NODES_MAX, NodeRecord, lookup};
 use crate::approvals::{RequestedAction, consent, endings};
 use crate::callers::{Operation, roles};
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
-use crate::people::invitations::NodeKeyRecord;
+use crate::cluster::ClusterEvent;
+use crate::context::{ApplyError, Context};
+use crate::keys::KeyringRecord;
 use crate::policy;
 use crate::policy::document::{Policy, REVEALS_PER_DAY};
 use crate::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
-use crate::state::rows::{ONLY_ROW, number_key};
+use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// Longest address of a node, in bytes: a DNS name, a colon and a port.
 pub const NODE_ADDRESS_MAX_BYTES: usize = 259;
@@ -32,18 +27,71 @@ pub const ZONE_MAX_BYTES: usize = 63;
 /// Longest age recipient, in bytes. An X25519 recipient has 62.
 pub const RECIPIENT_MAX_BYTES: usize = 256;
 
+/// The first entry of a new cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Initialize {
+    /// The identity of the new history.
+    pub cluster: ClusterId,
+    /// The trust domain.
+    pub name: ClusterName,
+    /// The organisation's offline recovery recipient.
+    pub offline_recipient: String,
+    /// The first node; its `admitted_at` is set by apply.
+    pub node: NodeRecord,
+    /// The first keyring.
+    pub keyring: KeyringRecord,
+    /// Whether the first policy limits each person's reveals. The logs of releases before 0.5.0 lack this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub limits_reveals: bool,
+    /// Whether `dev` or `demo` creates the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_trial: bool,
+}
+
+/// A node to register.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdmitNode {
+    /// The node; its `admitted_at` is set by apply.
+    pub node: NodeRecord,
+    /// The keyring, sealed to this node as well. It must directly follow the stored generation.
+    pub keyring: KeyringRecord,
+}
+
+/// A node that leaves.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveNode {
+    /// The node.
+    pub node: NodeId,
+    /// The keyring with a new data key, no longer sealed to the node. It must directly follow the stored
+    /// generation.
+    pub keyring: KeyringRecord,
+    /// Since when it may have revealed keys that are not on record; `None` if it has handed over its journal.
+    #[serde(default)]
+    pub journal_missing_since: Option<Timestamp>,
+}
+
+/// Where a node runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodePlace {
+    /// The node.
+    pub node: NodeId,
+    /// Host and port of its peer service.
+    pub peer_address: String,
+    /// Host and port of its API.
+    pub api_address: String,
+    /// Its site or availability zone.
+    pub zone: String,
+}
+
 /// Applies the first log entry of a new cluster.
-pub(crate) fn initialize(
-    context: &mut Context<'_>,
-    stored: Option<&ClusterRecord>,
-    initialize: &Initialize,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn initialize(context: &mut Context<'_>, initialize: &Initialize) -> Result<(), ApplyError> {
     context.check_role(Operation::Initialize, "initialise clusters")?;
     let Initialize { cluster, name, offline_recipient, node, keyring, limits_reveals, is_trial } = initialize;
-    if let Some(stored) = stored {
+    if let Some(stored) = lookup::cluster(context.state)? {
         // A retry changes nothing. The log of a different cluster must not be merged into this one.
         if stored.id == *cluster {
-            return Ok(Reply::Initialized);
+            return Ok(());
         }
         return Err(Refusal::Conflict(format!(
             "the cluster is already initialised (its ID is {}). To add a node, use `strongroom member \
@@ -71,20 +119,24 @@ pub(crate) fn initialize(
     });
     // There are no computers to review yet.
     context.state.put(&ReviewRecord { done_at: context.at });
-    context.audit(AuditEvent::ClusterInitialized);
+    context.audit(ClusterEvent::ClusterInitialized);
     if *limits_reveals {
         let mut first = Policy::default();
         first.limits.person_per_day = Some(REVEALS_PER_DAY);
         // No officer has set it, so it has version 0, and `salvage` takes any lost policy for a later one.
         policy::commands::replace(context, &first, 0, Timestamp(0))?;
     }
-    Ok(Reply::Initialized)
+    Ok(())
 }
 
 /// Registers a node and stores the keyring that is sealed to it. The caller is the operator who asked for it, not the
 /// node, so that the audit record names a person or their tool. A member may only admit a new identity (private key) of
 /// a node that is already registered.
-pub(crate) fn admit(context: &mut Context<'_>, admit: &AdmitNode) -> Result<Reply, ApplyError> {
+pub(crate) fn admit(
+    context: &mut Context<'_>,
+    admit: &AdmitNode,
+    is_invited: bool,
+) -> Result<(), ApplyError> {
     let AdmitNode { node, keyring } = admit;
     let differs_only_in_identity =
         |stored: NodeRecord| NodeRecord { recipient: node.recipient.clone(), ..stored } == *node;
@@ -95,17 +147,11 @@ pub(crate) fn admit(context: &mut Context<'_>, admit: &AdmitNode) -> Result<Repl
     }
     check_node(node)?;
     check_keyring(keyring)?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
     // A registered node with the same disk comes back, perhaps at another address.
     let stored = registered(context, node)?;
     // An invited node needs no approval here, because its key was approved when it enrolled.
-    let key: Option<NodeKeyRecord> = context.state.row(&number_key(node.id))?;
-    if stored.is_none()
-        && key.map(|key| key.valid_key(context.state, context.at)).transpose()?.flatten().is_none()
-    {
+    if stored.is_none() && !is_invited {
         let NodeRecord { id, peer_address, recipient, .. } = node.clone();
         consent::require_approval(
             context,
@@ -120,19 +166,16 @@ pub(crate) fn admit(context: &mut Context<'_>, admit: &AdmitNode) -> Result<Repl
     context.state.put(&NodeRecord { admitted_at, ..node.clone() });
     context.state.put(keyring);
     if !is_repeated {
-        context.audit(AuditEvent::NodeAdmitted { node: node.id });
+        context.audit(ClusterEvent::NodeAdmitted { node: node.id });
     }
-    requests::remember(context, Reply::NodeAdmitted)
+    Ok(())
 }
 
 /// Records the new addresses and zone of a member. Its disk and its key stay those that an operator has admitted.
-pub(crate) fn relocate(context: &mut Context<'_>, place: &NodePlace) -> Result<Reply, ApplyError> {
+pub(crate) fn relocate(context: &mut Context<'_>, place: &NodePlace) -> Result<(), ApplyError> {
     let role = context.by().role;
     if role != Role::Node {
         return Err(roles::role_refusal(role, "move nodes").into());
-    }
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
     }
     let NodePlace { node, peer_address, api_address, zone } = place.clone();
     let Some(stored) = lookup::node(context.state, node)? else {
@@ -147,19 +190,16 @@ pub(crate) fn relocate(context: &mut Context<'_>, place: &NodePlace) -> Result<R
     if moved != stored {
         context.state.put(&moved);
         let NodeRecord { peer_address, api_address, zone, .. } = moved;
-        context.audit(AuditEvent::NodeMoved { node, peer_address, api_address, zone });
+        context.audit(ClusterEvent::NodeMoved { node, peer_address, api_address, zone });
     }
-    requests::remember(context, Reply::Noted)
+    Ok(())
 }
 
 /// Records that a node has left, and stores the keyring that excludes it.
-pub(crate) fn remove(context: &mut Context<'_>, remove: &RemoveNode) -> Result<Reply, ApplyError> {
+pub(crate) fn remove(context: &mut Context<'_>, remove: &RemoveNode) -> Result<(), ApplyError> {
     context.check_role(Operation::ChangeMembership, "remove members")?;
     let RemoveNode { node, keyring, journal_missing_since } = remove;
     check_keyring(keyring)?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     if lookup::node(context.state, *node)?.is_none() {
         return Err(Refusal::NotFound(format!(
             "node {node} has never been a member of the cluster. `strongroom member list` shows the members"
@@ -172,12 +212,12 @@ pub(crate) fn remove(context: &mut Context<'_>, remove: &RemoveNode) -> Result<R
         context.state.put(&DepartedNode { id: *node, at: context.at, journal_missing_since });
         context.state.put(keyring);
         if let Some(since) = journal_missing_since {
-            context.audit(AuditEvent::JournalMissing { node: *node, since });
+            context.audit(ClusterEvent::JournalMissing { node: *node, since });
         }
-        context.audit(AuditEvent::NodeRemoved { node: *node });
+        context.audit(ClusterEvent::NodeRemoved { node: *node });
         endings::end_consents(context, &|by| by.node_id() == Some(*node))?;
     }
-    requests::remember(context, Reply::NodeRemoved)
+    Ok(())
 }
 
 /// The stored record of `node`, if it is registered.
@@ -242,61 +282,4 @@ pub(crate) fn check_text(field: &str, text: &str, min: usize, max: usize) -> Res
         return Ok(());
     }
     Err(Invalid::new(field, format!("{min} to {max} bytes without control characters")))
-}
-
-/// The first entry of a new cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Initialize {
-    /// The identity of the new history.
-    pub cluster: ClusterId,
-    /// The trust domain.
-    pub name: ClusterName,
-    /// The organisation's offline recovery recipient.
-    pub offline_recipient: String,
-    /// The first node; its `admitted_at` is set by apply.
-    pub node: NodeRecord,
-    /// The first keyring.
-    pub keyring: KeyringRecord,
-    /// Whether the first policy limits each person's reveals. The logs of releases before 0.5.0 lack this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub limits_reveals: bool,
-    /// Whether `dev` or `demo` creates the cluster.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_trial: bool,
-}
-
-/// A node to register.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AdmitNode {
-    /// The node; its `admitted_at` is set by apply.
-    pub node: NodeRecord,
-    /// The keyring, sealed to this node as well. It must directly follow the stored generation.
-    pub keyring: KeyringRecord,
-}
-
-/// A node that leaves.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RemoveNode {
-    /// The node.
-    pub node: NodeId,
-    /// The keyring with a new data key, no longer sealed to the node. It must directly follow the stored
-    /// generation.
-    pub keyring: KeyringRecord,
-    /// Since when it may have revealed keys that are not on record; `None` if it has handed over its journal.
-    #[serde(default)]
-    pub journal_missing_since: Option<Timestamp>,
-}
-
-/// Where a node runs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct NodePlace {
-    /// The node.
-    pub node: NodeId,
-    /// Host and port of its peer service.
-    pub peer_address: String,
-    /// Host and port of its API.
-    pub api_address: String,
-    /// Its site or availability zone.
-    pub zone: String,
 }

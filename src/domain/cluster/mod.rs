@@ -1,12 +1,14 @@
 //! The cluster itself: its identity, its members and its keyring.
 //!
-//! | module | contents |
+//! | file | contents |
 //! |---|---|
-//! | [`recipients`] | the offline recipients, who can open the keyring without a node |
-//! | [`backup`](crate::backups) | the records of backups and drills |
-//! | [`lineage`] | the clusters that this one was restored from |
-//! | [`lookup`] | reads the rows |
+//! | `members` | creates the cluster, and adds, moves and removes nodes |
+//! | `keyring`, `reseal` | replace the data key, and seal the stored keys under the new one |
+//! | `recipients` | the offline recipients, who can open the keyring without a node |
+//! | `feature_level` | raises the feature level |
+//! | `lineage` | the clusters that this one was restored from |
 
+mod events;
 pub(crate) mod feature_level;
 pub(crate) mod keyring;
 pub mod lineage;
@@ -15,13 +17,12 @@ pub mod members;
 pub mod recipients;
 pub mod reseal;
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{ClusterId, ClusterName, KeyId, NodeId, Timestamp};
 use uuid::Uuid;
 
-pub use self::lookup::{cluster, departed, has_departed, keyring, node, nodes, resealing};
+pub use self::events::ClusterEvent;
+pub use self::lookup::{cluster, departed, has_departed, is_member, keyring, node, nodes, resealing};
 use crate::state::rows::{ONLY_ROW, number_key, row};
 
 /// Most nodes registered in the life of a cluster, including those that left.
@@ -74,29 +75,6 @@ pub struct DepartedNode {
     pub journal_missing_since: Option<Timestamp>,
 }
 
-/// The keyring, sealed to every member's recipient and the offline one: one row.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyringRecord {
-    /// Counts every replacement. A change names the generation that it replaces.
-    pub generation: u64,
-    /// The version of the data key that seals new secrets.
-    pub current_key_version: u32,
-    /// An age file.
-    #[serde(with = "serde_bytes")]
-    pub age_file: Vec<u8>,
-}
-
-impl fmt::Debug for KeyringRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { generation, current_key_version, age_file } = self;
-        write!(
-            f,
-            "KeyringRecord(generation {generation}, key version {current_key_version}, {} bytes)",
-            age_file.len()
-        )
-    }
-}
-
 /// The progress of sealing all stored keys under one data key: one row, absent before the first pass.
 ///
 /// A pass goes over all keys in the order of their ids. No new key is stored under an older data key, so keys
@@ -128,6 +106,5 @@ impl ResealRecord {
 
 row!(ClusterRecord, Cluster, |_| ONLY_ROW.to_vec());
 row!(DepartedNode, DepartedNode, |node| number_key(node.id));
-row!(KeyringRecord, Keyring, |_| ONLY_ROW.to_vec());
 row!(NodeRecord, Node, |node| number_key(node.id));
 row!(ResealRecord, Reseal, |_| ONLY_ROW.to_vec());

@@ -14,20 +14,48 @@ use strongroom_values::ids::{Invalid, KeyId};
 use strongroom_values::refusal::Refusal;
 use strongroom_values::sealed::Sealed;
 
-use super::{KeyringRecord, ResealRecord, keyring, lookup};
+use super::{ResealRecord, keyring, lookup};
 use crate::callers::Operation;
+use crate::cluster::ClusterEvent;
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
-use crate::keys::{self, KeyRecord};
+use crate::keys::{self, KeyRecord, KeyringRecord};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// Most keys that a step covers.
 pub const RESEAL_ROWS_MAX: u32 = 256;
-
 /// The hash label, with the version of its layout. The digest is compared only within commands of one release.
 const SEALED_LABEL: &str = "strongroom sealed key v1";
+
+/// One step of a pass that seals all stored keys under the current data key, in the order of their ids.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reseal {
+    /// The version of the data key; must be the current one.
+    pub key_version: u32,
+    /// The last key of the step before; `None` begins a new pass.
+    pub after: Option<KeyId>,
+    /// How many keys are under older data keys, if this step begins a pass.
+    pub to_do: u64,
+    /// How many keys after `after` this step covers, whether they need resealing or not; at most
+    /// [`RESEAL_ROWS_MAX`](RESEAL_ROWS_MAX).
+    pub rows: u32,
+    /// Those of them that were sealed under the new data key.
+    pub keys: Vec<ResealedKey>,
+}
+
+/// A stored key, sealed under another data key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResealedKey {
+    /// The key.
+    pub key_id: KeyId,
+    /// [`sealed_digest`](sealed_digest) of the stored key that this was made from. Nothing else
+    /// is replaced.
+    pub was: [u8; 32],
+    /// The same secret.
+    pub sealed: Sealed,
+    /// The same package, if there is one.
+    pub sealed_package: Option<Sealed>,
+}
 
 /// A digest of the sealed secret and package of a key.
 pub fn sealed_digest(key: &KeyRecord) -> [u8; 32] {
@@ -41,14 +69,14 @@ pub fn sealed_digest(key: &KeyRecord) -> [u8; 32] {
     }
 }
 
-pub(crate) fn apply(context: &mut Context<'_>, step: &Reseal) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, step: &Reseal) -> Result<ResealRecord, ApplyError> {
     context.check_role(Operation::Reseal, "seal keys anew")?;
     if !(1..=RESEAL_ROWS_MAX).contains(&step.rows) {
         return Err(Invalid::new("rows", format!("1 to {RESEAL_ROWS_MAX}, not {}", step.rows)).into());
     }
     let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
     if step.key_version != current {
-        return Ok(Reply::OldDataKey { current });
+        return Err(ApplyError::OldDataKey { current });
     }
     let mut pass = begin_or_continue_pass(context, step)?;
     let keys = keys::keys_after(context.state, step.after, step.rows as usize)?;
@@ -65,7 +93,7 @@ pub(crate) fn apply(context: &mut Context<'_>, step: &Reseal) -> Result<Reply, A
         }
     }
     context.state.put(&pass);
-    Ok(Reply::Resealed(pass))
+    Ok(pass)
 }
 
 /// The pass that `step` begins or continues. A repeated step is refused, since the pass has moved on.
@@ -118,7 +146,7 @@ pub fn with_new_sealing(key: KeyRecord, resealed: &ResealedKey, current: u32) ->
 ///
 /// A lagging replica, a snapshot or a backup may still hold keys under older data keys, but each also holds the keyring
 /// of its own time.
-pub(crate) fn apply_drop(context: &mut Context<'_>, keyring: &KeyringRecord) -> Result<Reply, ApplyError> {
+pub(crate) fn apply_drop(context: &mut Context<'_>, keyring: &KeyringRecord) -> Result<(), ApplyError> {
     context.check_role(Operation::Reseal, "seal keys anew")?;
     keyring::check_keyring(keyring)?;
     let stored: KeyringRecord = context.state.required(ONLY_ROW)?;
@@ -142,36 +170,6 @@ pub(crate) fn apply_drop(context: &mut Context<'_>, keyring: &KeyringRecord) -> 
     }
     context.state.put(keyring);
     context.state.put(&ResealRecord { dropped: true, ..pass });
-    context.audit(AuditEvent::DataKeysDropped { key_version: current });
-    Ok(Reply::DataKeysDropped)
-}
-
-/// One step of a pass that seals all stored keys under the current data key, in the order of their ids.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reseal {
-    /// The version of the data key; must be the current one.
-    pub key_version: u32,
-    /// The last key of the step before; `None` begins a new pass.
-    pub after: Option<KeyId>,
-    /// How many keys are under older data keys, if this step begins a pass.
-    pub to_do: u64,
-    /// How many keys after `after` this step covers, whether they need resealing or not; at most
-    /// [`RESEAL_ROWS_MAX`](RESEAL_ROWS_MAX).
-    pub rows: u32,
-    /// Those of them that were sealed under the new data key.
-    pub keys: Vec<ResealedKey>,
-}
-
-/// A stored key, sealed under another data key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ResealedKey {
-    /// The key.
-    pub key_id: KeyId,
-    /// [`sealed_digest`](sealed_digest) of the stored key that this was made from. Nothing else
-    /// is replaced.
-    pub was: [u8; 32],
-    /// The same secret.
-    pub sealed: Sealed,
-    /// The same package, if there is one.
-    pub sealed_package: Option<Sealed>,
+    context.audit(ClusterEvent::DataKeysDropped { key_version: current });
+    Ok(())
 }

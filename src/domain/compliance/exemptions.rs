@@ -1,45 +1,79 @@
 //! Requests, grants, rejects and revokes exemptions from the compliance policy. Each step leaves an audit record, so an
 //! hourly limit on requests bounds how many records one person can cause.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{Identity, Invalid, MachineId, RequestId, Timestamp, is_plain};
+use strongroom_values::ids::{Invalid, MachineId, RequestId, Role, Timestamp, is_plain, person_of};
 use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::{HOUR_MS, Slots};
 
-use crate::approvals::endings::PAGE_ROWS;
+use crate::approvals::endings::Leavers;
 use crate::callers::Operation;
-use crate::computers::exemption::{Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling};
-use crate::computers::past::{Fact, self};
-use crate::computers;
-use crate::context::{ApplyError, Context, requests};
+use crate::compliance::ComplianceEvent;
+use crate::computers::exemption::{
+    Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
+};
+use crate::computers::past::{self, Fact};
+use crate::computers::{self};
+use crate::context::{ApplyError, Context};
 use crate::denials::DenialTally;
-use crate::dispatch::Reply;
-use crate::policy::reason::{REASON_MAX_BYTES, self};
-use crate::state::keyed::KeyedRow as _;
+use crate::policy::reason::{self, REASON_MAX_BYTES};
 use crate::state::rows::row;
 use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// The maximum number of exemptions that one person may request within an hour. It leaves room for a list of computers.
 pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 2_000;
+/// The number of exemptions that are read at once.
+const PAGE_ROWS: usize = 1_024;
+
+/// Recent requests of one person for exemptions: see
+/// [`EXEMPTION_REQUESTS_PER_HOUR_MAX`](EXEMPTION_REQUESTS_PER_HOUR_MAX).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExemptionTally {
+    /// The person.
+    pub person: String,
+    /// How many there were, by time.
+    pub slots: Slots,
+}
+
+/// An exemption to ask for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestExemption {
+    /// The machine.
+    pub machine: MachineId,
+    /// The reason; not blank.
+    pub reason: String,
+    /// Until when; `None` for good.
+    pub until: Option<Timestamp>,
+}
+
+/// The decision of an officer about an exemption.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DecideExemption {
+    /// The machine.
+    pub machine: MachineId,
+    /// The request that the officer looked at, or the one that led to the grant that is to end. Nothing else
+    /// is decided by this.
+    pub exemption: RequestId,
+    /// The decision.
+    pub decision: ExemptionRuling,
+}
 
 /// Stores a request for an officer to decide. It replaces a pending request, but an existing grant stays in force.
-pub(crate) fn apply(context: &mut Context<'_>, asked: &RequestExemption) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, asked: &RequestExemption) -> Result<(), ApplyError> {
     context.check_role(Operation::RequestExemption, "request exemptions")?;
     let reason = check_reason(&asked.reason)?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     check_until(context, asked.until)?;
-    let members = context.command.source.members(context.state)?;
+    let members = context.source.members(context.state)?;
     if computers::machine(&members.over(context.state), &asked.machine)?.is_none() {
         return Err(Refusal::unknown_machine(&asked.machine).into());
     }
     count_request(context)?;
     let before = computers::exemption(context.state, &asked.machine)?;
     let before = before.unwrap_or_else(|| Exemption::none(asked.machine.clone()));
-    let id = context.command.request;
-    context.audit(AuditEvent::ExemptionRequested {
+    let id = context.request;
+    context.audit(ComplianceEvent::ExemptionRequested {
         exemption: id,
         machine: asked.machine.clone(),
         reason: reason.to_owned(),
@@ -53,7 +87,7 @@ pub(crate) fn apply(context: &mut Context<'_>, asked: &RequestExemption) -> Resu
         until: asked.until,
     };
     store(context, &Exemption { request: Some(request), rejection: None, ..before })?;
-    requests::remember(context, Reply::ExemptionRequested { exemption: id })
+    Ok(())
 }
 
 /// Counts a request against the caller's hourly limit, and refuses it if the limit is reached.
@@ -75,14 +109,8 @@ fn count_request(context: &mut Context<'_>) -> Result<(), ApplyError> {
 }
 
 /// Grants or rejects a request, or revokes a grant.
-pub(crate) fn apply_decision(
-    context: &mut Context<'_>,
-    decide: &DecideExemption,
-) -> Result<Reply, ApplyError> {
+pub(crate) fn apply_decision(context: &mut Context<'_>, decide: &DecideExemption) -> Result<(), ApplyError> {
     context.check_role_or_member(Operation::DecideExemption, "decide about exemptions")?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     let before = computers::exemption(context.state, &decide.machine)?;
     let before = before.unwrap_or_else(|| Exemption::none(decide.machine.clone()));
     let (request, after) = match decide.decision {
@@ -90,14 +118,14 @@ pub(crate) fn apply_decision(
         ExemptionRuling::Reject => rejected(context, decide, before)?,
         ExemptionRuling::Revoke => revoked(context, decide, before)?,
     };
-    context.audit(AuditEvent::ExemptionDecided {
+    context.audit(ComplianceEvent::ExemptionDecided {
         exemption: request.id,
         machine: decide.machine.clone(),
         asked_by: request.by,
         decision: decide.decision,
     });
     store(context, &after)?;
-    requests::remember(context, Reply::ExemptionDecided)
+    Ok(())
 }
 
 /// Writes a computer's exemption row, or deletes the row if it is empty.
@@ -123,7 +151,7 @@ fn pending_request(
         return Err(not_found(decide).into());
     };
     context.check_second(
-        &request.by,
+        &request.by.person(),
         "you cannot decide on an exemption that you requested. Ask another officer",
     )?;
     Ok(request)
@@ -203,37 +231,33 @@ fn not_found(decide: &DecideExemption) -> Refusal {
     })
 }
 
-/// Cancels requests for exemptions. This is a separate step because a restore keeps them: an exemption gives access to
-/// no key.
-pub(crate) fn end_exemption_requests(
-    context: &mut Context<'_>,
-    has_lost_access: &dyn Fn(&Identity) -> bool,
-) -> Result<bool, StateError> {
-    let (mut after, mut has_ended) = (None, false);
-    while let page = context.state.rows::<Exemption>(&[], after.as_deref(), PAGE_ROWS)?
+/// Ends the requests of those who have lost their access during this command.
+pub(crate) fn end_requests_of_leavers(context: &mut Context<'_>) -> Result<(), StateError> {
+    let Leavers(people) = context.take_notes();
+    for exemption in requested_by(context.state, &people)? {
+        store(context, &Exemption { request: None, ..exemption })?;
+    }
+    Ok(())
+}
+
+/// Whether the person with the account `name` waits for an exemption.
+pub(crate) fn has_requests(rows: &dyn Rows, name: &str) -> Result<bool, StateError> {
+    Ok(!requested_by(rows, &[person_of(name)].into())?.is_empty())
+}
+
+fn requested_by(rows: &dyn Rows, people: &BTreeSet<String>) -> Result<Vec<Exemption>, StateError> {
+    let is_theirs =
+        |request: &ExemptionRequest| request.by.role != Role::Node && people.contains(&request.by.person());
+    let (mut after, mut found) = (None, Vec::new());
+    while !people.is_empty()
+        && let page = rows.rows::<Exemption>(&[], after.as_deref(), PAGE_ROWS)?
         && let Some(last) = page.last()
     {
         after = Some(last.key());
-        for exemption in page.into_iter().filter(|exemption| {
-            exemption.request.as_ref().is_some_and(|request| has_lost_access(&request.by))
-        }) {
-            store(context, &Exemption { request: None, ..exemption })?;
-            has_ended = true;
-        }
+        found.extend(page.into_iter().filter(|exemption| exemption.request.as_ref().is_some_and(is_theirs)));
     }
-    Ok(has_ended)
+    Ok(found)
 }
-
-/// Recent requests of one person for exemptions: see
-/// [`EXEMPTION_REQUESTS_PER_HOUR_MAX`](EXEMPTION_REQUESTS_PER_HOUR_MAX).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExemptionTally {
-    /// The person.
-    pub person: String,
-    /// How many there were, by time.
-    pub slots: Slots,
-}
-row!(ExemptionTally, ExemptionTally, |tally| DenialTally::row_key(&tally.person));
 
 /// Recent requests of `person` for exemptions.
 pub fn exemption_requests(rows: &dyn Rows, person: &str) -> Result<ExemptionTally, StateError> {
@@ -241,25 +265,4 @@ pub fn exemption_requests(rows: &dyn Rows, person: &str) -> Result<ExemptionTall
     Ok(row.unwrap_or_else(|| ExemptionTally { person: person.to_owned(), slots: Slots::default() }))
 }
 
-/// An exemption to ask for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RequestExemption {
-    /// The machine.
-    pub machine: MachineId,
-    /// The reason; not blank.
-    pub reason: String,
-    /// Until when; `None` for good.
-    pub until: Option<Timestamp>,
-}
-
-/// The decision of an officer about an exemption.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DecideExemption {
-    /// The machine.
-    pub machine: MachineId,
-    /// The request that the officer looked at, or the one that led to the grant that is to end. Nothing else
-    /// is decided by this.
-    pub exemption: RequestId,
-    /// The decision.
-    pub decision: ExemptionRuling,
-}
+row!(ExemptionTally, ExemptionTally, |tally| DenialTally::row_key(&tally.person));

@@ -15,6 +15,7 @@ use strongroom_values::requirements::MayChange;
 use strongroom_values::words::{Cipher, Protector, VolumeKind};
 
 use super::policy::{CompliancePolicy, asks_for_pin, check_cipher, check_days, check_set};
+use crate::callers::scope::check_group_name;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{MachinePatterns, PatternTargets, is_of_people};
 
@@ -166,7 +167,7 @@ pub(super) fn check(groups: &[GroupSettings]) -> Result<(), Invalid> {
     check_set("groups", &groups.iter().map(|settings| &settings.group).collect::<Vec<_>>())?;
     for (index, settings) in groups.iter().enumerate() {
         let field = |name: &str| format!("groups[{index}].{name}");
-        Policy::check_group_name(&format!("policy.{}", field("group")), &settings.group)?;
+        check_group_name(&format!("policy.{}", field("group")), &settings.group)?;
         for (kind, cipher) in &settings.minimum_cipher {
             check_cipher(&field(&format!("minimum_cipher.{kind}")), *cipher)?;
         }

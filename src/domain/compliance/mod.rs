@@ -3,20 +3,20 @@
 //! No row says *compliant*: the [`verdict`](verdict()) is computed on request, from the reported state, the
 //! [`CompliancePolicy`], the machine's keys and its exemption. So a changed policy applies to every machine at once.
 //!
-//! | file | what it holds |
+//! | file | contents |
 //! |---|---|
-//! | [`policy`] | the compliance policy |
-//! | [`groups`] | its settings for groups of machines |
-//! | `may_change`, [`mode`] | what it lets an agent do |
-//! | [`agent`](crate::computers::reported::agent), [`agent_record`](crate::computers::devices::agent_record) | what an agent says of its own work |
-//! | [`requirements`] | what it demands of one machine |
-//! | [`exemption`](crate::computers::exemption) | exemptions from it |
-//! | [`sender`](crate::computers::devices::sender) | whether the device that has reported is revoked |
-//! | [`rules`], [`past`](crate::computers::past) | the former policies and groups, and the former facts of a machine |
-//! | [`verdict`](mod@verdict) | the status of a machine, with the reasons |
-//! | [`findings`](mod@findings) | conflicts between keys and compliance |
+//! | `upload` | stores the reports of devices |
+//! | `policy`, `set_policy` | the compliance policy, and its replacement |
+//! | `groups` | its settings for groups of machines |
+//! | `may_change`, `mode` | what it lets an agent do |
+//! | `requirements` | what it demands of one machine |
+//! | `exemptions` | requests and decides exemptions from it |
+//! | `rules` | the former policies and groups |
+//! | `verdict`, `devices` | the status of a machine, with the reasons |
+//! | `findings` | conflicts between keys and compliance |
 
 pub(crate) mod devices;
+mod events;
 pub mod exemptions;
 pub mod findings;
 pub mod groups;
@@ -30,6 +30,7 @@ pub(crate) mod set_policy;
 pub mod upload;
 pub mod verdict;
 
+pub use self::events::ComplianceEvent;
 pub use self::findings::{Finding, findings};
 pub use self::lookup::{compliance_policy, compliance_policy_record};
 pub use self::policy::{CompliancePolicy, CompliancePolicyRecord};

@@ -186,6 +186,19 @@ impl StoredPolicy {
 }
 
 impl FormerPolicy {
+    /// Keeps the groups of the `replaced` policy for keys, if the one in force has others.
+    pub(crate) fn keep_groups(
+        state: &mut dyn State,
+        replaced: &Policy,
+        now: Timestamp,
+    ) -> Result<(), StateError> {
+        if StoredPolicy::groups_in(replaced) == StoredPolicy::groups_in(&*policy::in_force(state)?) {
+            return Ok(());
+        }
+        let stored = StoredPolicy::of(compliance_policy_record(state)?.as_ref(), replaced);
+        Self { until: now, stored: Some(stored) }.append(state)
+    }
+
     /// Keeps the present policy and groups, of which one is about to be replaced at the time `now`.
     pub(crate) fn keep_present(state: &mut dyn State, now: Timestamp) -> Result<(), StateError> {
         Self { until: now, stored: Some(StoredPolicy::read(state)?) }.append(state)

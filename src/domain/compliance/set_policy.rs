@@ -6,21 +6,17 @@ use strongroom_values::ids::Timestamp;
 use super::rules::FormerPolicy;
 use super::{CompliancePolicy, CompliancePolicyRecord, lookup};
 use crate::callers::Operation;
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::compliance::ComplianceEvent;
+use crate::context::{ApplyError, Context};
 use crate::policy;
 use crate::policy::commands::{SetPolicy, version_of};
 use crate::state::StateExt as _;
-use crate::trail::AuditEvent;
 
 /// Replaces the compliance policy. Stored reports are unchanged, because compliance is evaluated when it is queried.
-pub(crate) fn apply_compliance(context: &mut Context<'_>, set: &SetPolicy) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, set: &SetPolicy) -> Result<u64, ApplyError> {
     context.check_role(Operation::SetCompliancePolicy, "set the policy of compliance")?;
     let wanted = CompliancePolicy::from_json(&set.policy)?;
     let policy = wanted.to_json();
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     let current =
         lookup::compliance_policy_record(context.state)?.map(|record| (record.version, record.policy));
     let (version, is_new) = version_of("policy of compliance", &policy, current, set.replaces)?;
@@ -28,7 +24,7 @@ pub(crate) fn apply_compliance(context: &mut Context<'_>, set: &SetPolicy) -> Re
         wanted.check_members(&*policy::in_force(context.state)?)?;
         replace_compliance(context, policy, version, context.at)?;
     }
-    requests::remember(context, Reply::CompliancePolicySet { version })
+    Ok(version)
 }
 
 /// Stores and audits a new version of the compliance policy.
@@ -39,7 +35,7 @@ pub(crate) fn replace_compliance(
     set_at: Timestamp,
 ) -> Result<(), StateError> {
     FormerPolicy::keep_present(context.state, context.at)?;
-    context.audit(AuditEvent::CompliancePolicySet { version, policy: policy.clone() });
+    context.audit(ComplianceEvent::CompliancePolicySet { version, policy: policy.clone() });
     context.state.put(&CompliancePolicyRecord { version, policy, set_at, set_by: context.by().clone() });
     Ok(())
 }

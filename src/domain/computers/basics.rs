@@ -9,6 +9,8 @@ use super::reported::{LastContact, LastReport};
 use super::usage::Usage;
 use super::{MachineAccess, MachineRecord, lookup, past};
 use crate::context::Context;
+use crate::import_log;
+use crate::import_log::totals::ImportNotes;
 use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row, StateError, StateExt as _};
 
@@ -22,7 +24,9 @@ pub(crate) fn existing_or_new(
     if let Some(existing) = existing {
         return Ok(existing);
     }
-    context.imported.machines.added.extend(context.import.map(|_| id.clone()));
+    if import_log::current(context).is_some() {
+        context.notes_mut::<ImportNotes>().added.insert(id.clone());
+    }
     // Record the order of arrival: the host name without a domain keeps resolving to the computer that had it first.
     if !id.parts().1.is_empty() {
         let earlier_namesakes = machines_of_host(context.state, id.parts().0)?.len();
@@ -70,7 +74,7 @@ pub(crate) fn note_reported_name(
     let names = reported_names(context.state, machine)?;
     // The device may still use the name that the import dropped, or the other way round.
     // If two devices of one record report in turn under different names, both names must stay in the index.
-    let device = context.command.source.device();
+    let device = context.source.device();
     let is_in_use = Usage::read(context.state, &machine.row_key())?
         .is_some_and(|usage| usage.has_other_named(device, before));
     if let Some(before) =

@@ -1,7 +1,5 @@
-//! Keeps the [access](crate::access) data of a computer up to date as its keys and reports arrive.
-//!
-//! Two other places are kept in step with the assignments: the [`MachineRecord`] lists the people with a current
-//! assignment, and the [`UserMachine`] index has all of their names.
+//! Changes a computer, and keeps the rows that follow from it in step: the [`MachineRecord`] lists the people with a
+//! current assignment, and the [`UserMachine`] index has all of their names.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +22,7 @@ use crate::context::Context;
 use crate::import_log::is_importer;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
+use crate::policy;
 use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 use crate::ties::assignments::Assignment;
@@ -54,10 +53,10 @@ impl AccessEdit {
             Some(machine) => Self::without_caller(context, machine)?,
             None => Self::new(Computer::of(id, (None, None)), (None, None)),
         };
-        edit.device = context.command.source.device();
+        edit.device = context.source.device();
         if let Some(device) = edit.device.filter(|device| !edit.access.note_caller(*device, context.at)) {
             let keys =
-                existing.map(|machine| keys_of(context.state, machine)).transpose()?.unwrap_or_default();
+                existing.map(|machine| keys_of(context.state, &machine.id)).transpose()?.unwrap_or_default();
             edit.access.add_device(context.state, (device, context.by()), &keys, context.at)?;
         }
         if is_importer(context) {
@@ -99,7 +98,7 @@ impl AccessEdit {
                 context.state,
                 (self.device, volume),
                 key,
-                &keys_of(context.state, machine)?,
+                &keys_of(context.state, &machine.id)?,
             )?;
         }
         Ok(())
@@ -187,7 +186,7 @@ impl AccessEdit {
         access.bound_closed_keys(context.state)?;
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
             let in_use = reported_names(context.state, &id)?;
-            for name in access.bound_names(&*crate::policy::in_force(context.state)?) {
+            for name in access.bound_names(&*policy::in_force(context.state)?) {
                 let row = MachineName::reported(&id, &name).filter(|row| !in_use.contains(row));
                 row.iter().for_each(|row| context.state.delete::<MachineName>(&row.key()));
             }

@@ -79,6 +79,30 @@ impl<T: Clone + PartialEq> Stated<T> {
     }
 }
 
+impl<T: Clone + PartialEq> Stated<T> {
+    /// The `stored` facts with this one added, and without those whose imports are all undone.
+    fn added_to(self, rows: &dyn Rows, stored: &[Self]) -> Result<Vec<Self>, StateError> {
+        let undone = undone_among(rows, stored.iter().flat_map(|old| &old.imports))?;
+        let mut facts = Vec::new();
+        for old in stored {
+            facts.extend((old.is_full() || old.is_certain(&undone)).then(|| old.clone()));
+        }
+        match facts.iter_mut().find(|old| old.fact == self.fact) {
+            Some(old) => {
+                let new = Vec::from_iter(self.imports.into_iter().filter(|new| !old.imports.contains(new)));
+                // The list is full of undone imports, so make room for the new ones.
+                if !old.is_certain(&undone) {
+                    old.imports.drain(..new.len());
+                }
+                old.imports.extend(new);
+                old.imports.truncate(CLAIMS_MAX);
+            }
+            None => facts.push(self),
+        }
+        Ok(facts)
+    }
+}
+
 pub(crate) fn user_hash(user: &UserName) -> Uuid {
     RequestId::derived(&[b"listed user", user.folded().as_bytes()]).0
 }
@@ -113,29 +137,5 @@ impl Computer {
             listings.remove(least);
         }
         listings
-    }
-}
-
-impl<T: Clone + PartialEq> Stated<T> {
-    /// The `stored` facts with this one added, and without those whose imports are all undone.
-    fn added_to(self, rows: &dyn Rows, stored: &[Self]) -> Result<Vec<Self>, StateError> {
-        let undone = undone_among(rows, stored.iter().flat_map(|old| &old.imports))?;
-        let mut facts = Vec::new();
-        for old in stored {
-            facts.extend((old.is_full() || old.is_certain(&undone)).then(|| old.clone()));
-        }
-        match facts.iter_mut().find(|old| old.fact == self.fact) {
-            Some(old) => {
-                let new = Vec::from_iter(self.imports.into_iter().filter(|new| !old.imports.contains(new)));
-                // The list is full of undone imports, so make room for the new ones.
-                if !old.is_certain(&undone) {
-                    old.imports.drain(..new.len());
-                }
-                old.imports.extend(new);
-                old.imports.truncate(CLAIMS_MAX);
-            }
-            None => facts.push(self),
-        }
-        Ok(facts)
     }
 }

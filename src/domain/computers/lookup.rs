@@ -6,15 +6,15 @@ use std::sync::Arc;
 use strongroom_values::ids::{MachineId, RequestId};
 use strongroom_values::typed::lower;
 
-use crate::context::Context;
-use crate::state::keyed::KeyedRow as _;
-use crate::state::{Rows, RowsExt as _, StateError};
 use super::exemption::Exemption;
 use super::inventory::InventoryRecord;
 use super::reported::history::CHANGES_MAX;
 use super::reported::{ComplianceChange, ComplianceRecord, LastContact, LastReport, VolumeReport};
 use super::usage::Usage;
 use super::{Computer, MachineAccess, MachineRecord, UserMachine};
+use crate::context::Context;
+use crate::state::keyed::KeyedRow as _;
+use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The machine with this id.
 pub fn machine(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {

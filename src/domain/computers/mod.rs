@@ -1,14 +1,24 @@
-//! Machines, and what devices and imports say about them. Every known machine has a [`MachineRecord`].
+//! Everything that is known of a computer. The code also calls it a *machine*. Every known computer has a
+//! [`MachineRecord`], and is changed through an [edit](edit), which keeps its rows consistent.
 //!
-//! | module | contents |
+//! | file | contents |
 //! |---|---|
-//! | [`reported`] | the reports of its device, their history, and the last contact |
-//! | [`inventory`] | its description in imports |
-//! | [`lookup`] | reads the rows |
+//! | `row`, `usage`, `inventory`, `exemption`, `listings` | its rows |
+//! | `basics`, `edit` | create it, and change it |
+//! | `names` | which computer a name means, and its labels |
+//! | `devices` | the agents that have used its name, and how far each is trusted |
+//! | `users` | hands sign-ins and imported rows to the rule of ties, and asks that rule |
+//! | `keys` | what it records about each of its keys |
+//! | `reported` | the reports of its device, their history, and the last contact |
+//! | `life` | its retirement and loss |
+//! | `need` | whether its keys require approval |
+//! | `scope` | whether a help desk that is limited to groups serves it |
+//! | `past` | what was true of it before, for reports of a past day |
 
 pub(crate) mod basics;
 pub mod devices;
 pub(crate) mod edit;
+mod events;
 pub mod exemption;
 pub mod inventory;
 pub mod keys;
@@ -27,6 +37,7 @@ pub(crate) mod users;
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{MachineId, Timestamp, UserName};
 
+pub use self::events::ComputerEvent;
 pub use self::lookup::{
     access, compliance, compliance_changes, exemption, inventory, is_last_report, last_contact, last_report,
     machine, user_domains,
@@ -37,13 +48,15 @@ use crate::state::rows::{joined, row, terminated};
 
 /// Most users that come with a salvaged key.
 pub const USERS_PER_MACHINE_MAX: usize = 64;
+/// The maximum number of computers in one command.
+pub const MACHINES_PER_ENTRY_MAX: usize = 256;
 
 /// A computer. Over time, several [devices](devices) may call under its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineRecord {
     /// Its stable id.
     pub id: MachineId,
-    /// Its users, each person once, the one seen last at the end. This is a list to show: the [access](crate::access) of the
+    /// Its users, each person once, the one seen last at the end. This is a list to show: the [assignments](MachineAccess::assignments) of the
     /// machine has their other names, and decides who gets a key.
     pub users: Vec<UserName>,
     /// When each of them was last seen, in the same order.
@@ -86,6 +99,3 @@ impl UserMachine {
 
 row!(UserMachine, UserMachine, |row| Self::row_key(&row.user, &row.machine), of machine);
 row!(MachineRecord, Machine, |machine| machine.id.row_key(), of id);
-
-/// The maximum number of computers in one command.
-pub const MACHINES_PER_ENTRY_MAX: usize = 256;

@@ -123,8 +123,6 @@ impl MachineAccess {
     }
 }
 
-row!(MachineAccess, Access, |access| access.machine.row_key(), of machine);
-
 /// The two rows of a computer with its users and devices.
 #[derive(Debug, Clone)]
 pub struct Computer {
@@ -157,3 +155,5 @@ impl DerefMut for Computer {
         &mut self.row
     }
 }
+
+row!(MachineAccess, Access, |access| access.machine.row_key(), of machine);

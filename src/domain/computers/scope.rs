@@ -1,8 +1,8 @@
-//! The scope of a help desk: the groups of computers that its role is limited to.
+//! The computers that a help desk serves, if its [`Scope`] limits it to groups.
 //!
-//! A [`Scope`] names groups of the policy, and comes from a profile or from the claims of a sign-in. [`Members`] are
-//! the computers in those groups. As with [compliance groups](crate::compliance::groups), membership depends only on a
-//! computer's id and on imported data, so an agent's report cannot move a computer into or out of a group.
+//! [`Members`] are the computers in those groups. As with [compliance groups](crate::compliance::groups), membership
+//! depends only on a computer's id and on imported data, so an agent's report cannot move a computer into or out of a
+//! group.
 //!
 //! Reveals and approvals check [`Members::has`]. Every read-only operation goes through [`Members::over`], a view of
 //! the state in which other computers do not exist.
@@ -12,18 +12,18 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use strongroom_values::ids::{Invalid, MachineId};
 
+use super::usage::Usage;
 use crate::callers::scope::Scope;
 use crate::callers::source::{Credential, Source};
 use crate::import_log::undos::{key_of_any_lost_undo, lost_undo};
 use crate::people::invitations::ProfileRecord;
+use crate::policy;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{MachinePatterns, PatternTargets};
-use crate::policy;
 use crate::state::cache::Cache;
 use crate::state::decision::Decision;
 use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, StateError, Table, Visibility};
-use super::usage::Usage;
 
 impl Source {
     /// The computers that the caller's role may access.
@@ -167,25 +167,6 @@ impl Rows for ScopedRows<'_> {
 }
 
 impl Scope {
-    /// Checks that `policy` defines each group as a group of computers.
-    ///
-    /// # Errors
-    /// [`Invalid`] for the field `group`.
-    pub fn check_known(&self, policy: &Policy) -> Result<(), Invalid> {
-        let is_known =
-            |name: &str| policy.machine_groups().any(|(group, _)| group.eq_ignore_ascii_case(name));
-        match self.groups().find(|name| !is_known(name)) {
-            Some(name) => Err(Invalid::new(
-                "group",
-                format!(
-                    "The policy has no computer group named {name}. `strongroom policy show` lists the \
-                     groups."
-                ),
-            )),
-            None => Ok(()),
-        }
-    }
-
     /// The computers in the scope according to `policy`. A group that the policy does not define is empty.
     pub fn members(self, policy: &Policy) -> Members {
         self.members_within(policy, &BTreeMap::new())

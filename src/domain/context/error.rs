@@ -5,7 +5,6 @@ use strongroom_values::ids::Invalid;
 use strongroom_values::refusal::Refusal;
 
 use crate::callers::denial::Denial;
-use crate::dispatch::Reply;
 
 /// Why applying a command ended early.
 pub(crate) enum ApplyError {
@@ -15,25 +14,25 @@ pub(crate) enum ApplyError {
     Refused(Refusal),
     /// Like `Refused`, with a typed reason that callers can match on.
     Denied(Denial),
-    /// The command has moved as many keys as one log entry may. What it has done stays, and it is sent again.
+    /// There is more to do than one log entry may. What the command has done stays, and it is sent again.
     Unfinished,
+    /// A secret is not sealed as it must be: under the current data key, and for the computer that its name means.
+    OldDataKey {
+        /// The version of the current data key.
+        current: u32,
+    },
 }
 
 impl ApplyError {
-    pub(crate) fn into_reply(self) -> Result<Reply, StateError> {
-        match self {
-            Self::Unfinished => Ok(Reply::Unfinished),
-            other => other.into_refusal().map(Reply::Refused),
-        }
-    }
-
     /// Converts the error into the refusal of one item of a batch, so that the other items can still be applied.
     pub(crate) fn into_refusal(self) -> Result<Refusal, StateError> {
         match self {
             Self::Failed(error) => Err(error),
             Self::Refused(refusal) => Ok(refusal),
             Self::Denied(denial) => Ok(denial.into()),
-            Self::Unfinished => Ok(Refusal::Conflict("this command cannot move keys".to_owned())),
+            Self::Unfinished | Self::OldDataKey { .. } => {
+                Ok(Refusal::Conflict("this command cannot move keys".to_owned()))
+            }
         }
     }
 }

@@ -1,66 +1,79 @@
+//! What every command is applied with: the rows, the time, the caller and the place in the log.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `error` | why a command ends early |
+//! | [`requests`] | the remembered answers that make a retry safe |
+
 mod error;
 pub mod requests;
 
-use strongroom_rows::StateError;
+use std::any::Any;
+
 use strongroom_values::ids::{Identity, Invalid, LogPosition, RequestId, Timestamp};
 use strongroom_values::refusal::Refusal;
 
 pub(crate) use self::error::ApplyError;
-use crate::audit::{AuditRecord, Heads};
+use crate::audit::decisions::Decided;
+use crate::audit::{self, Event, Heads, Record};
 use crate::callers::denial::Denial;
 use crate::callers::roles::role_refusal;
-use crate::callers::{Operation, allows, is_second};
-use crate::cluster;
-use crate::computers::keys::batch;
-use crate::dispatch::Command;
-use crate::import_log::totals;
+use crate::callers::source::Source;
+use crate::callers::{Operation, allows, is_second, shared_profile_refusal};
 use crate::keys::sealer::{NoSealer, Sealer};
-use crate::people::setup;
-use crate::salvage::decisions;
-use crate::state::rows::ONLY_ROW;
-use crate::state::{RowsExt as _, State, StateExt as _};
-use crate::trail::AuditEvent;
+use crate::state::{State, StateError, StateExt as _};
 
-/// The state and the working data of the command that is being applied.
+/// One command while it is applied.
 pub(crate) struct Context<'a> {
     pub state: &'a mut dyn State,
-    pub command: &'a Command,
+    /// The place of the command's entry in the log.
     pub position: LogPosition,
-    /// The effective time of the command, which is never earlier than that of the previous command.
+    /// The time at which the command takes effect, which is never earlier than that of the previous command.
     pub at: Timestamp,
+    /// The time by the clock of the node that has received the request.
+    pub stamp: Timestamp,
+    pub request: RequestId,
+    by: &'a Identity,
+    pub source: &'a Source,
+    /// The caller is a node that is a member of the cluster.
+    pub is_member: bool,
+    /// Two-person control is on, and the caller uses the profile that `setup` has left, which several people may have.
+    pub is_by_setup: bool,
+    pub sealer: &'a dyn Sealer,
     pub heads: Heads,
     pub heads_before: Heads,
-    pub sealer: &'a dyn Sealer,
-    /// The import that the command is part of, or undoes.
-    pub import: Option<RequestId>,
-    pub batch: batch::BatchNotes,
-    pub decided: decisions::Decided,
-    pub imported: totals::ImportedUsers,
+    /// See [`Context::notes`].
+    notes: Vec<Box<dyn Any>>,
 }
 
 impl<'a> Context<'a> {
-    pub(crate) fn new(
+    /// A context for the request of `by`, who so far has only the rights of their role.
+    pub fn new(
         state: &'a mut dyn State,
         position: LogPosition,
-        command: &'a Command,
+        (request, stamp): (RequestId, Timestamp),
+        (by, source): (&'a Identity, &'a Source),
     ) -> Result<Self, StateError> {
-        let heads: Heads = state.row(ONLY_ROW)?.unwrap_or_default();
+        let heads = audit::heads(state)?;
         Ok(Self {
             state,
-            command,
             position,
-            at: command.at.max(heads.last_stamp),
+            at: stamp.max(heads.last_stamp),
+            stamp,
+            request,
+            by,
+            source,
+            is_member: false,
+            is_by_setup: false,
+            sealer: &NoSealer,
             heads_before: heads.clone(),
             heads,
-            sealer: &NoSealer,
-            import: None,
-            batch: batch::BatchNotes::default(),
-            decided: decisions::Decided::default(),
-            imported: totals::ImportedUsers::default(),
+            notes: Vec::new(),
         })
     }
 
-    pub(crate) fn end(mut self) {
+    /// Stores the time and the head of the audit chain.
+    pub fn end(mut self) {
         self.heads.last_stamp = self.at;
         // Initialisation writes the first audit record. A command that is refused before that must store nothing.
         let initialized = self.heads.audit.sequence > 0;
@@ -69,64 +82,75 @@ impl<'a> Context<'a> {
         }
     }
 
+    pub fn by(&self) -> &'a Identity {
+        self.by
+    }
+
+    /// What a topic has noted during this command, under a type of its own. Notes are work that is put off until the
+    /// command ends, and are never stored.
+    pub fn notes<T: Any>(&self) -> Option<&T> {
+        self.notes.iter().find_map(|notes| notes.downcast_ref())
+    }
+
+    /// As [`Context::notes`], which begin empty.
+    pub fn notes_mut<T: Any + Default>(&mut self) -> &mut T {
+        if self.notes::<T>().is_none() {
+            self.notes.push(Box::<T>::default());
+        }
+        self.notes.iter_mut().find_map(|notes| notes.downcast_mut()).expect("they were just added")
+    }
+
+    /// Removes the [notes](Context::notes) of a type.
+    pub fn take_notes<T: Any + Default>(&mut self) -> T {
+        self.notes.iter_mut().find_map(|notes| notes.downcast_mut()).map(std::mem::take).unwrap_or_default()
+    }
+
     /// Appends to the audit chain and returns the sequence of the new record.
-    pub(crate) fn audit(&mut self, event: AuditEvent) -> u64 {
+    pub fn audit(&mut self, event: impl Event) -> u64 {
         self.audit_denial(event, None)
     }
 
-    /// As [`ApplyContext::audit`](Context::audit), with the rule behind a `denial`.
-    pub(crate) fn audit_denial(&mut self, event: AuditEvent, denial: Option<Denial>) -> u64 {
-        let record = AuditRecord {
+    /// As [`Context::audit`], with the rule behind a `denial`.
+    pub fn audit_denial(&mut self, event: impl Event, denial: Option<Denial>) -> u64 {
+        let (subjects, ends_right) = (event.decides(self.by.role), event.facts().ends_right);
+        if ends_right || !subjects.is_empty() {
+            self.notes_mut::<Decided>().add(&subjects, ends_right);
+        }
+        let record = Record {
             sequence: self.heads.audit.sequence + 1,
             previous: self.heads.audit.hash,
             at: self.at,
-            by: self.command.by.clone(),
-            source: self.command.source.recorded(),
+            by: self.by.clone(),
+            source: self.source.recorded(),
             position: self.position,
             event,
             denial,
             copied: None,
         };
         self.state.put_new(&record);
-        self.decided.note(&record);
         self.heads.audit = record.head();
         record.sequence
     }
 
-    pub(crate) fn by(&self) -> &'a Identity {
-        &self.command.by
-    }
-
     /// Refuses a caller whose role does not allow `operation`. `action` completes the refusal, as in
     /// "the role agent may not import people".
-    pub(crate) fn check_role(&self, operation: Operation, action: &str) -> Result<(), Refusal> {
-        let role = self.by().role;
-        if allows(role, operation) { Ok(()) } else { Err(role_refusal(role, action)) }
+    pub fn check_role(&self, operation: Operation, action: &str) -> Result<(), Refusal> {
+        if allows(self.by.role, operation) { Ok(()) } else { Err(role_refusal(self.by.role, action)) }
     }
 
-    /// Checks that the caller may approve a request that `requester` has made. `self_approval_refusal` is the text of
-    /// the refusal if both are the same person.
-    pub(crate) fn check_second(
-        &self,
-        requester: &Identity,
-        self_approval_refusal: &str,
-    ) -> Result<(), ApplyError> {
-        if !is_second(self.by(), &requester.person()) {
-            return Err(Refusal::Denied(self_approval_refusal.to_owned()).into());
-        }
-        Ok(setup::check_credential(self.state, &self.command.source)??)
-    }
-
-    /// Like [`ApplyContext::check_role`](Context::check_role), but also allows a member node. That grants nothing new, because root on a
+    /// Like [`Context::check_role`], but also allows a member node. That grants nothing new, because root on a
     /// node's host could invite an operator anyway.
-    pub(crate) fn check_role_or_member(&self, operation: Operation, action: &str) -> Result<(), ApplyError> {
-        if let Some(id) = self.by().node_id()
-            && cluster::node(self.state, id)?.is_some()
-            && !cluster::has_departed(self.state, id)?
-        {
-            return Ok(());
+    pub fn check_role_or_member(&self, operation: Operation, action: &str) -> Result<(), Refusal> {
+        if self.is_member { Ok(()) } else { self.check_role(operation, action) }
+    }
+
+    /// Checks that the caller may act as the second person for `first`. `why_not` is the text of the refusal if both are
+    /// the same person.
+    pub fn check_second(&self, first: &str, why_not: &str) -> Result<(), Refusal> {
+        if !is_second(self.by, first) {
+            return Err(Refusal::Denied(why_not.to_owned()));
         }
-        Ok(self.check_role(operation, action)?)
+        if self.is_by_setup { Err(shared_profile_refusal()) } else { Ok(()) }
     }
 }
 

@@ -11,10 +11,9 @@ use crate::computers::keys::in_use;
 use crate::computers::life::{self, RetiredBy};
 use crate::computers::names::{NamedMachine, resolve};
 use crate::computers::{self, MachineRecord, access_of, basics};
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::context::{ApplyError, Context};
 use crate::filing::refile::{self, REFILED_PER_ENTRY_MAX, Verdict};
-use crate::filing::{claims, copies, misfiled};
+use crate::filing::{KeyEvent, claims, copies, misfiled};
 use crate::imports::undo;
 use crate::keys::rotation::{keys_of, recent_keys_of};
 use crate::keys::sealer::KeyPlace;
@@ -22,17 +21,13 @@ use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{self, KeyRecord};
 use crate::naming::merge;
 use crate::policy::reason::check_reason;
-use crate::trail::AuditEvent;
 
-pub(crate) fn apply(context: &mut Context<'_>, correction: &Correction) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, correction: &Correction) -> Result<(), ApplyError> {
     check(correction)?;
     if let Correction::UndoImport { import, keys, machines } = correction {
         return undo::apply(context, *import, keys, machines);
     }
     context.check_role(Operation::Correct, "correct or erase machines, keys and people")?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     match correction {
         Correction::Rename { machine, to } => rename(context, machine, to)?,
         Correction::Merge { machine, into } if machine == into => {
@@ -63,16 +58,12 @@ pub(crate) fn apply(context: &mut Context<'_>, correction: &Correction) -> Resul
         })?,
         Correction::Reactivate { machine } => change_machine(context, machine, life::commands::reactivate)?,
         Correction::Rotate { machine } => rotate(context, &known_machine(context, machine)?)?,
-        Correction::Purge { machine } => {
-            if erase::purge(context, &known_machine(context, machine)?)? == Reply::Unfinished {
-                return Ok(Reply::Unfinished);
-            }
-        }
+        Correction::Purge { machine } => erase::purge(context, &known_machine(context, machine)?)?,
         // These two take several commands, and repeating one changes nothing, so their requests are not remembered.
         Correction::Forget { name, machines } => return erase::forget(context, name, machines),
         Correction::UndoImport { .. } => {}
     }
-    requests::remember(context, Reply::Corrected)
+    Ok(())
 }
 
 fn check(correction: &Correction) -> Result<(), Invalid> {
@@ -212,7 +203,7 @@ fn restore_withheld(context: &mut Context<'_>, key: KeyRecord) -> Result<(), App
         });
         edit.finish(context)?;
         misfiled::settle(context, &key)?;
-        context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
+        context.audit(KeyEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
     } else if edit.access.withheld.contains(&key_id) {
         return Err(Refusal::Conflict(format!(
             "users do not get key {key_id}, because the device that sent it is not verified. Check the \
@@ -226,7 +217,7 @@ fn restore_withheld(context: &mut Context<'_>, key: KeyRecord) -> Result<(), App
 
 /// Requests a rotation by marking the computer's current keys as revealed, which every agent version understands.
 fn rotate(context: &mut Context<'_>, machine: &MachineRecord) -> Result<(), ApplyError> {
-    let (access, keys) = (access_of(context, &machine.id)?, keys_of(context.state, machine)?);
+    let (access, keys) = (access_of(context, &machine.id)?, keys_of(context.state, &machine.id)?);
     let to_rotate: Vec<KeyId> = access.current_keys(&keys).map(|current| current.key.id).collect();
     if to_rotate.is_empty() {
         return Err(Refusal::Conflict(format!(
@@ -238,6 +229,6 @@ fn rotate(context: &mut Context<'_>, machine: &MachineRecord) -> Result<(), Appl
     }
     let now = context.at;
     to_rotate.iter().try_for_each(|key| copies::mark_seen(context, *key, now))?;
-    context.audit(AuditEvent::RotationRequested { machine: machine.id.clone(), to_rotate });
+    context.audit(KeyEvent::RotationRequested { machine: machine.id.clone(), to_rotate });
     Ok(())
 }

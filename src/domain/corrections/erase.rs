@@ -4,7 +4,7 @@ use strongroom_values::ids::{Identity, MachineId, Timestamp, UserName};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
-use crate::approvals::consent::{ControlledAction, self};
+use crate::approvals::consent::{self, ControlledAction};
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::approvals::{Request, RequestedAction, endings, is_on};
 use crate::audit::decisions::Subject;
@@ -14,28 +14,30 @@ use crate::computers::edit::{AccessEdit, edit, indexed_users};
 use crate::computers::exemption::Exemption;
 use crate::computers::keys::in_use;
 use crate::computers::names::MachineName;
-use crate::computers::names::aliases::{forget_description, self};
+use crate::computers::names::aliases::{self, forget_description};
 use crate::computers::reported::ComplianceRecord;
-use crate::computers::{Computer, MachineAccess, MachineRecord, UserMachine, basics, past, self};
+use crate::computers::{
+    self, Computer, ComputerEvent, MachineAccess, MachineRecord, UserMachine, basics, past,
+};
 use crate::context::{ApplyError, Context};
 use crate::directory::accounts;
-use crate::dispatch::Reply;
 use crate::filing::{copies, refile};
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
-use crate::keys::{KEYS_PER_MACHINE_MAX, self};
+use crate::keys::{self, KEYS_PER_MACHINE_MAX};
 use crate::people::invitations::revoke;
-use crate::people::{Person, UserNames, departures, self};
+use crate::people::{self, Person, PersonEvent, UserNames, departures};
 use crate::policy::document::Policy;
 use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 use crate::{enrolment, policy};
 
 /// The maximum number of keys that one log entry deletes.
 const PURGED_PER_ENTRY_MAX: usize = 256;
+/// Under two-person control, the fewest days for which a computer must be retired before it can be purged.
+pub const PURGE_DAYS_MIN: u32 = 7;
 
 /// Records the first officer's request to purge a computer, or deletes the computer once the request is approved.
-pub(crate) fn purge(context: &mut Context<'_>, machine: &MachineRecord) -> Result<Reply, ApplyError> {
+pub(crate) fn purge(context: &mut Context<'_>, machine: &MachineRecord) -> Result<(), ApplyError> {
     let access = Computer::read(context.state, &machine.id)?;
     let (id, life) = (&machine.id, &access.life);
     let days = purge_days(context.state, &*policy::in_force(context.state)?)?;
@@ -74,22 +76,19 @@ pub(crate) fn purge(context: &mut Context<'_>, machine: &MachineRecord) -> Resul
         // Any earlier request has expired, or the computer has received a key or been in use since it was made.
         endings::strike(context, &RequestedAction::Purge, id)?;
     }
-    let action = ControlledAction::of(context, RequestedAction::Purge, Some(id))?;
+    let action = ControlledAction::of(context, RequestedAction::Purge, Some(id));
     if let Some(consent) = action.consent(context)? {
         hand_over_ids(context, id)?;
-        let reply = delete(context, machine, consent.first())?;
-        if reply != Reply::Unfinished {
-            consent.use_up(context)?;
-        }
-        return Ok(reply);
+        delete(context, machine, consent.first())?;
+        return Ok(consent.use_up(context)?);
     }
     if purge_asked_by(context.state, &access, context.at)?.is_none() {
         let request = (by.clone(), context.at);
         edit(context, machine, |access| access.life.purge_request = Some(request))?;
-        context.audit(AuditEvent::PurgeRequested { machine: id.clone() });
+        context.audit(ComputerEvent::PurgeRequested { machine: id.clone() });
     }
     consent::request_mandatory_approval(context, action)?;
-    Ok(Reply::Corrected)
+    Ok(())
 }
 
 /// Before the next batch of keys is purged, gives each key's id to a disputed key of another computer that was sent
@@ -109,11 +108,7 @@ fn hand_over_ids(context: &mut Context<'_>, machine: &MachineId) -> Result<(), A
     Ok(())
 }
 
-fn delete(
-    context: &mut Context<'_>,
-    machine: &MachineRecord,
-    asked_by: &Identity,
-) -> Result<Reply, StateError> {
+fn delete(context: &mut Context<'_>, machine: &MachineRecord, asked_by: &Identity) -> Result<(), ApplyError> {
     let (id, keys) = (&machine.id, first_keys_of(context.state, &machine.id, PURGED_PER_ENTRY_MAX)?);
     for key in &keys {
         let KeySources { rivals, .. } = KeySources::read(context.state, key.id)?;
@@ -129,9 +124,13 @@ fn delete(
         copies::replace(context, key, None)?;
     }
     let ids = keys.iter().map(|key| key.id).collect();
-    context.audit(AuditEvent::MachinePurged { machine: id.clone(), asked_by: asked_by.clone(), keys: ids });
+    context.audit(ComputerEvent::MachinePurged {
+        machine: id.clone(),
+        asked_by: asked_by.clone(),
+        keys: ids,
+    });
     if keys.len() == PURGED_PER_ENTRY_MAX {
-        return Ok(Reply::Unfinished);
+        return Err(ApplyError::Unfinished);
     }
     for device in devices_of(context.state, id)? {
         let row = device.key();
@@ -150,7 +149,7 @@ fn delete(
     context.state.delete::<Exemption>(&id.row_key());
     context.state.delete::<MachineAccess>(&id.row_key());
     context.state.delete::<MachineRecord>(&id.row_key());
-    Ok(Reply::Corrected)
+    Ok(())
 }
 
 /// Removes all names of a person from `machines`. The last step has no `machines`, and deletes the person's own record.
@@ -158,13 +157,13 @@ pub(crate) fn forget(
     context: &mut Context<'_>,
     name: &UserName,
     machines: &[MachineId],
-) -> Result<Reply, ApplyError> {
+) -> Result<(), ApplyError> {
     let names = UserNames::in_force(context.state, name)?;
     let names: Vec<UserName> = names.iter().cloned().collect();
     let changed = forget_on(context, &names, machines)?;
     let person = Person::named(context.state, name)?.filter(|_| machines.is_empty());
     if changed > 0 || person.is_some() {
-        context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
+        context.audit(PersonEvent::PersonForgotten { name: name.clone(), machines: changed });
     }
     // Record the decision even if nothing was left to erase, to complete an erasure that a salvage has brought back.
     Subject::Person(name).decide(context.state, context.at);
@@ -177,7 +176,7 @@ pub(crate) fn forget(
     revoke::end_self_service(context, &names)?;
     person.iter().try_for_each(|person| accounts::revoke_blocked_access(context, person, &names))?;
     person.map(|person| people::store::delete(context, person)).transpose()?;
-    Ok(Reply::Corrected)
+    Ok(())
 }
 
 /// Removes `names` from `machines`, and returns how many of the computers had one of the names.
@@ -236,6 +235,3 @@ pub fn purge_days(rows: &dyn Rows, policy: &Policy) -> Result<u32, StateError> {
     let days = policy.retention.purge_after_days();
     Ok(if is_on(rows)? { days.max(PURGE_DAYS_MIN) } else { days })
 }
-
-/// Under two-person control, the fewest days for which a computer must be retired before it can be purged.
-pub const PURGE_DAYS_MIN: u32 = 7;

@@ -1,5 +1,10 @@
 //! Corrections and erasures. Every step leaves a valid state, so the node may stop anywhere, and the caller may repeat
 //! the command.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `commands` | applies a correction |
+//! | `erase` | purges a computer, and forgets a person |
 
 pub(crate) mod commands;
 pub mod erase;

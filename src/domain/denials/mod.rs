@@ -5,20 +5,38 @@
 //! retries. Only their count is audited, at the first one, the tenth, the hundredth and so on. So the audit trail shows
 //! roughly how many there were, even if the person then stops.
 
+mod events;
+
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Timestamp, person_of};
 use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::{HOUR_MS, Slots};
 
+pub use self::events::DenialEvent;
+use crate::audit::Event;
+use crate::callers::Operation;
 use crate::callers::denial::{DENIALS_PER_HOUR_MAX, Denial};
-use crate::callers::{Operation, is_second};
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
-use crate::people::setup;
-use crate::state::keyed::KeyedRow as _;
+use crate::context::{ApplyError, Context};
 use crate::state::rows::row;
 use crate::state::{Row as _, Rows, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
+
+/// Recent denials of one person: see [`DENIALS_PER_HOUR_MAX`](crate::callers::denial::DENIALS_PER_HOUR_MAX).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DenialTally {
+    /// The person.
+    pub person: String,
+    /// How many were audited, by time.
+    pub slots: Slots,
+    /// How many further denials exceeded the limit and were not audited.
+    pub unrecorded: u64,
+}
+
+impl DenialTally {
+    /// The row key for `person`.
+    pub fn row_key(person: &str) -> Vec<u8> {
+        person.as_bytes().to_vec()
+    }
+}
 
 /// Refuses the request if its caller was denied too often within the last hour.
 pub(crate) fn check_not_blocked(context: &mut Context<'_>) -> Result<(), ApplyError> {
@@ -29,18 +47,10 @@ pub(crate) fn check_not_blocked(context: &mut Context<'_>) -> Result<(), ApplyEr
 }
 
 /// Unblocks the person called `name` by clearing their count of denials. Nobody can unblock themselves.
-pub(crate) fn lift(context: &mut Context<'_>, name: &str) -> Result<Reply, ApplyError> {
+pub(crate) fn lift(context: &mut Context<'_>, name: &str) -> Result<(), ApplyError> {
     context.check_role_or_member(Operation::ManageAccess, "lift blocks")?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     let name = person_of(&name.trim().replace('\\', "/"));
-    if !is_second(context.by(), &name) {
-        return Err(
-            Refusal::Denied("you cannot unblock your own account. Ask another officer".to_owned()).into()
-        );
-    }
-    setup::check_credential(context.state, &context.command.source)??;
+    context.check_second(&name, "you cannot unblock your own account. Ask another officer")?;
     let tally = tally(context.state, &name)?;
     if limit_denials(&tally.slots, context.at).is_ok() {
         return Err(Refusal::NotFound(
@@ -50,13 +60,13 @@ pub(crate) fn lift(context: &mut Context<'_>, name: &str) -> Result<Reply, Apply
         .into());
     }
     context.state.delete::<DenialTally>(&tally.key());
-    context.audit(AuditEvent::BlockLifted { name });
-    requests::remember(context, Reply::Noted)
+    context.audit(DenialEvent::BlockLifted { name });
+    Ok(())
 }
 
 /// Audits `event` and counts it as a denial, unless the caller was denied too often within the last hour. Returns
 /// whether it was audited.
-pub(crate) fn record(context: &mut Context<'_>, event: AuditEvent) -> Result<bool, StateError> {
+pub(crate) fn record(context: &mut Context<'_>, event: impl Event) -> Result<bool, StateError> {
     let tally = tally(context.state, &context.by().person())?;
     if limit_denials(&tally.slots, context.at).is_err() {
         count_unrecorded(context, tally);
@@ -94,7 +104,7 @@ fn count_unrecorded(context: &mut Context<'_>, tally: DenialTally) {
     let count = tally.unrecorded + 1;
     if is_power_of_ten(count) {
         let until = tally.slots.free_at(HOUR_MS, context.at, DENIALS_PER_HOUR_MAX);
-        context.audit(AuditEvent::DenialsUnrecorded { count, until });
+        context.audit(DenialEvent::DenialsUnrecorded { count, until });
     }
     context.state.put(&DenialTally { unrecorded: count, ..tally });
 }
@@ -104,26 +114,6 @@ fn count_unrecorded(context: &mut Context<'_>, tally: DenialTally) {
 pub(crate) fn is_power_of_ten(count: u64) -> bool {
     count.checked_ilog10().is_some_and(|digits| 10_u64.pow(digits) == count)
 }
-
-/// Recent denials of one person: see [`DENIALS_PER_HOUR_MAX`](crate::callers::denial::DENIALS_PER_HOUR_MAX).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DenialTally {
-    /// The person.
-    pub person: String,
-    /// How many were audited, by time.
-    pub slots: Slots,
-    /// How many further denials exceeded the limit and were not audited.
-    pub unrecorded: u64,
-}
-
-impl DenialTally {
-    /// The row key for `person`.
-    pub fn row_key(person: &str) -> Vec<u8> {
-        person.as_bytes().to_vec()
-    }
-}
-
-row!(DenialTally, DenialTally, |tally| Self::row_key(&tally.person));
 
 /// Recent denials of `person`.
 pub fn tally(rows: &dyn Rows, person: &str) -> Result<DenialTally, StateError> {
@@ -141,3 +131,5 @@ pub(crate) fn limit_denials(denied: &Slots, at: Timestamp) -> Result<(), Denial>
     let again = denied.free_at(HOUR_MS, at, DENIALS_PER_HOUR_MAX);
     Err(Denial::TooManyDenials { again })
 }
+
+row!(DenialTally, DenialTally, |tally| Self::row_key(&tally.person));

@@ -14,30 +14,31 @@ use crate::approvals::request::UserChange;
 use crate::approvals::{self, endings};
 use crate::callers::Operation;
 use crate::context::{ApplyError, Context, check_count};
-use crate::dispatch::Reply;
 use crate::import_log::ImportOutcome;
 use crate::import_log::limit::{ChangePermit, LINK_WAITS};
 use crate::people::accounts::ImportedAccount;
 use crate::people::invitations::revoke::{end_access, end_self_service, is_token_of};
 use crate::people::leavers::{Disabled, FormerHolder, blocks_caller, blocks_staff};
 use crate::people::person::STATED_NAMES_MAX;
-use crate::people::{self, Person, departures, sessions};
+use crate::people::{self, Person, PersonEvent, departures, sessions};
 use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, State, StateError};
-use crate::trail::AuditEvent;
 
 const BLOCKS_IMPORTER: &str = "this disabled account has the same name as the importing profile, which would \
     lose its access. Import with another profile";
 
 /// Links the names of each account to one person, and sets or clears that person's mark. Repeating the command changes
 /// nothing. An empty list of accounts records the completion of a [`DirectoryRun`].
-pub(crate) fn import(context: &mut Context<'_>, accounts: &[ImportedAccount]) -> Result<Reply, ApplyError> {
+pub(crate) fn import(
+    context: &mut Context<'_>,
+    accounts: &[ImportedAccount],
+) -> Result<Vec<ImportOutcome>, ApplyError> {
     context.check_role(Operation::EscrowMany, "import people")?;
     let run = DirectoryRun { at: context.at };
     if accounts.is_empty() {
         run.put(context.state, ONLY_ROW);
-        return Ok(Reply::PeopleImported(Vec::new()));
+        return Ok(Vec::new());
     }
     check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
     // The start of the first run is recorded too, so that the cluster's status can warn if no run ever completes.
@@ -96,9 +97,9 @@ pub(crate) fn import(context: &mut Context<'_>, accounts: &[ImportedAccount]) ->
     }
     end_consents(context, &disabled_staff)?;
     if !linked.is_empty() {
-        context.audit(AuditEvent::PeopleImported { people: linked });
+        context.audit(PersonEvent::PeopleImported { people: linked });
     }
-    Ok(Reply::PeopleImported(outcomes))
+    Ok(outcomes)
 }
 
 fn waits() -> ImportOutcome {
@@ -188,7 +189,7 @@ pub(crate) fn revoke_blocked_certificates(
     }
     // A salvage finds the mark through the name in this audit record, so audit a name that the person keeps.
     if let Some(kept) = person.names.iter().find(|entry| !names.contains(&entry.name)) {
-        context.audit(AuditEvent::AccountSwitched { name: kept.name.clone(), is_enabled: false });
+        context.audit(PersonEvent::AccountSwitched { name: kept.name.clone(), is_enabled: false });
     }
     staff.iter().try_for_each(|name| sessions::end_sessions_and_requests(context, name))?;
     Ok(staff)
@@ -211,7 +212,7 @@ fn would_block_importer(
 ) -> Result<bool, StateError> {
     let Some(mark) = new else { return Ok(false) };
     mark.clone().put(context.state, &person.key());
-    let is_blocked = blocks_caller(context.state, context.by(), &context.command.source.credential)?;
+    let is_blocked = blocks_caller(context.state, context.by(), &context.source.credential)?;
     store_mark(context.state, person, old.cloned());
     Ok(is_blocked)
 }
@@ -257,7 +258,7 @@ pub(crate) fn set_disabled(
         departures::note_left(context.state, &Vec::from_iter(current), context.at)?;
     }
     store_mark(context.state, person, mark);
-    context.audit(AuditEvent::AccountSwitched { name: name.clone(), is_enabled });
+    context.audit(PersonEvent::AccountSwitched { name: name.clone(), is_enabled });
     stopped_staff(context, &names)
 }
 

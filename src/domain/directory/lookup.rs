@@ -16,6 +16,9 @@ use crate::policy;
 use crate::state::keyed::KeyedRow;
 use crate::state::{Rows, RowsExt as _, Table};
 
+/// Most accounts in one page of [`enabled_in`].
+const LISTED_ACCOUNTS_MAX: usize = 1_000;
+
 /// Finds out whether a person has any access to lose: a computer, a portal sign-in or a profile. Most disabled accounts
 /// in a directory belong to people who have none.
 #[derive(Debug, Default)]
@@ -125,6 +128,3 @@ pub fn enabled_in(
     }
     Ok(accounts)
 }
-
-/// Most accounts in one page of [`enabled_in`].
-const LISTED_ACCOUNTS_MAX: usize = 1_000;

@@ -6,31 +6,33 @@ use strongroom_values::ids::UserName;
 use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
 use strongroom_values::refusal::Refusal;
 
-use crate::approvals::{endings, self};
+use super::accounts;
+use crate::approvals::{self, endings};
 use crate::callers::Operation;
 use crate::callers::reason::EndCause;
+use crate::compliance::exemptions;
 use crate::computers::edit::edit_id;
 use crate::computers::{Computer, UserMachine};
-use crate::context::{ApplyError, Context, check_count, requests};
-use crate::dispatch::Reply;
+use crate::context::{ApplyError, Context, check_count};
 use crate::import_log::ImportOutcome;
 use crate::import_log::limit::{ChangePermit, LINK_WAITS, USER_CHANGES_PER_DAY, other_change};
 use crate::people::accounts::ImportedAccount;
 use crate::people::invitations::revoke;
 use crate::people::store::{remaining_name, remove_names, save};
-use crate::people::{Person, UserNames, departures, links};
-use crate::policy::approval_patterns::ApprovalPatterns;
+use crate::people::{Person, PersonEvent, UserNames, departures, links};
 use crate::policy;
+use crate::policy::approval_patterns::ApprovalPatterns;
 use crate::state::{Row, RowsExt as _, StateError};
 use crate::ties::assignments::Assignment;
-use crate::trail::AuditEvent;
-use super::accounts;
 
 /// Most computers from which one command unassigns a released name. A technician may be a user of thousands.
 const UNASSIGNED_PER_ENTRY_MAX: usize = 256;
 
 /// Stores the rows of an imported table of people. Each row has the names of one person. Repeating it changes nothing.
-pub(crate) fn import(context: &mut Context<'_>, people: &[Vec<UserName>]) -> Result<Reply, ApplyError> {
+pub(crate) fn import(
+    context: &mut Context<'_>,
+    people: &[Vec<UserName>],
+) -> Result<Vec<ImportOutcome>, ApplyError> {
     context.check_role(Operation::EscrowMany, "import people")?;
     check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
     let (mut outcomes, mut changed) = (Vec::new(), Vec::new());
@@ -38,9 +40,9 @@ pub(crate) fn import(context: &mut Context<'_>, people: &[Vec<UserName>]) -> Res
         outcomes.push(link(context, names, None, &mut changed)?);
     }
     if !changed.is_empty() {
-        context.audit(AuditEvent::PeopleImported { people: changed });
+        context.audit(PersonEvent::PeopleImported { people: changed });
     }
-    Ok(Reply::PeopleImported(outcomes))
+    Ok(outcomes)
 }
 
 /// Links the `names` of one imported row to one person. If the person changes, their names are added to `changed`.
@@ -70,11 +72,8 @@ pub(crate) fn release(
     context: &mut Context<'_>,
     name: &UserName,
     keeps_machines: bool,
-) -> Result<Reply, ApplyError> {
+) -> Result<(), ApplyError> {
     context.check_role(Operation::ChangeAssignments, "release names")?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     let (person, domains) =
         (Person::named(context.state, name)?, policy::in_force(context.state)?.domains.clone());
     let remaining = remaining_name(person.as_ref(), name);
@@ -89,19 +88,21 @@ pub(crate) fn release(
     let machines = end_assignments(context, &names, keeps_machines)?;
     let is_known = machines > 0 || had_links;
     if is_known || person.is_some() {
-        context.audit(AuditEvent::PersonReleased {
+        context.audit(PersonEvent::PersonReleased {
             name: name.clone(),
             names: names.clone(),
             machines: if keeps_machines { 0 } else { machines as u64 },
         });
     }
     if machines == UNASSIGNED_PER_ENTRY_MAX {
-        return Ok(Reply::Unfinished);
+        return Err(ApplyError::Unfinished);
     }
     person.iter().try_for_each(|person| accounts::revoke_blocked_access(context, person, &names))?;
     let had_profile = !keeps_machines && revoke::end_self_service(context, &names)?;
     // Staff are identified by the account name without its domain.
-    let had_consents = remaining.is_none() && endings::end_consents_of(context, &name.name().to_lowercase())?;
+    let had_consents = remaining.is_none()
+        && (endings::end_consents_of(context, &name.name().to_lowercase())?
+            || exemptions::has_requests(context.state, name.name())?);
     match person {
         None if !is_known && !had_profile && !had_consents => {
             return Err(Refusal::NotFound(format!(
@@ -116,7 +117,7 @@ pub(crate) fn release(
     if !keeps_machines {
         departures::note_left(context.state, &names, context.at)?;
     }
-    requests::remember(context, Reply::AccessChanged)
+    Ok(())
 }
 
 /// Ends the assignments under `names`, and returns the number of computers changed. With `keeps_machines`, they only lose their

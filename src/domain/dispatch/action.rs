@@ -9,7 +9,6 @@ use strongroom_values::inventory::ImportedMachine;
 use crate::access::commands::MachineChange;
 use crate::backups::commands::BackupAction;
 use crate::backups::recover::RecoverCluster;
-use crate::cluster::KeyringRecord;
 use crate::cluster::members::{AdmitNode, Initialize, NodePlace, RemoveNode};
 use crate::cluster::recipients::RecipientChange;
 use crate::cluster::reseal::Reseal;
@@ -25,6 +24,7 @@ use crate::escrow::Escrow;
 use crate::filing::rotation::ConfirmKey;
 use crate::imports::key_rows::ImportedKey;
 use crate::imports::sources::SourceLink;
+use crate::keys::KeyringRecord;
 use crate::naming::review::ReviewedMachine;
 use crate::notify::NotifyAction;
 use crate::people::accounts::ImportedAccount;
@@ -33,14 +33,15 @@ use crate::people::sessions::NoteSignIn;
 use crate::policy::commands::SetPolicy;
 use crate::reveals::journal::JournalEntry;
 use crate::reveals::many::{AskMany, RevealMany};
-use crate::reveals::{Reveal, approval};
+use crate::reveals::{Reveal, approver};
 use crate::revocation::ListPart;
 use crate::salvage::LostChange;
 use crate::salvage::keys::SalvagedKey;
 use crate::state::features::FeatureLevel;
 
 /// What a command does.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Action {
     /// The first entry of a new cluster.
     Initialize(Initialize),
@@ -60,7 +61,7 @@ pub enum Action {
     /// Replace the policy of reveals.
     SetPolicy(SetPolicy),
     /// Grant or reject a reveal that another person asked for.
-    DecideApproval(approval::DecideApproval),
+    DecideApproval(approver::DecideApproval),
     /// Put on record what a node decided without a quorum: an entry of its journal.
     Reconcile(JournalEntry),
     /// Replace the keyring by one with a new data key, sealed to the same members. It must directly follow the
@@ -191,55 +192,7 @@ impl Action {
 
     /// The name, for logs.
     pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Initialize(_) => "initialize",
-            Self::Escrow(_) => "escrow",
-            Self::Reveal(_) => "reveal",
-            Self::AdmitNode(_) => "admit-node",
-            Self::RaiseFeatureLevel(_) => "raise-feature-level",
-            Self::RecoverCluster(_) => "recover-cluster",
-            Self::RemoveNode(_) => "remove-node",
-            Self::SetPolicy(_) => "set-policy",
-            Self::DecideApproval(_) => "decide-approval",
-            Self::Reconcile(_) => "reconcile",
-            Self::RotateKeyring(_) => "rotate-keyring",
-            Self::Reseal(_) => "reseal",
-            Self::DropDataKeys(_) => "drop-data-keys",
-            Self::EscrowPending(_) => "escrow-pending",
-            Self::ConfirmKey(_) => "confirm-key",
-            Self::ReportCompliance(_) => "report-compliance",
-            Self::NoteContact(_) => "note-contact",
-            Self::RequestExemption(_) => "request-exemption",
-            Self::DecideExemption(_) => "decide-exemption",
-            Self::SetCompliancePolicy(_) => "set-compliance-policy",
-            Self::ImportMachines(_) => "import-machines",
-            Self::Salvage(_) => "salvage",
-            Self::ImportKeys(_) => "import-keys",
-            Self::Review(_) => "review",
-            Self::SignOut(_) => "sign-out",
-            Self::NoteSignIn(_) => "note-sign-in",
-            Self::Notify(_) => "notify",
-            Self::Enrolment(_) => "enrolment",
-            Self::Backup(_) => "backup",
-            Self::Access(_) => "access",
-            Self::ExpireAudit => "expire-audit",
-            Self::Correct(_) => "correct",
-            Self::ChangeRecipients(..) => "change-recipients",
-            Self::Invitation(_) => "invitation",
-            Self::StoreList(..) => "store-list",
-            Self::MoveNode(_) => "move-node",
-            Self::ReportAgent { .. } => "report-agent",
-            Self::HandedOverKeys(_) => "handed-over-keys",
-            Self::SalvageChanges { .. } => "salvage-changes",
-            Self::RequireApproval(_) => "require-approval",
-            Self::Escalate(_) => "escalate",
-            Self::LiftBlock(_) => "lift-block",
-            Self::AskMany(_) => "ask-many",
-            Self::RevealMany(_) => "reveal-many",
-            Self::JoinSources { .. } => "join-sources",
-            Self::ImportAccounts(_) => "import-accounts",
-            Self::StoreRevokingList(..) => "store-revoking-list",
-        }
+        self.into()
     }
 }
 

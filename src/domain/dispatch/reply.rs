@@ -10,7 +10,6 @@ use crate::escrow::Escrowed;
 use crate::filing::rotation::KeyConfirmed;
 use crate::import_log::ImportOutcome;
 use crate::imports::key_rows::EscrowAnswer;
-use crate::reveals::decide::RepeatLimit;
 use crate::reveals::{ApprovalAsked, Revealed};
 use crate::salvage::keys::SalvageOutcome;
 use crate::state::features::FeatureLevel;
@@ -18,22 +17,16 @@ use crate::state::features::FeatureLevel;
 /// The answer of apply to a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
+    /// The command has taken effect, now or since an earlier entry.
+    Done,
     /// The key is stored, now or since an earlier entry.
     Escrowed(Escrowed),
-    /// The node is registered and the keyring replaced.
-    NodeAdmitted,
-    /// The cluster is initialised.
-    Initialized,
     /// The command changed nothing, except that a refused reveal or a conflict left its audit record.
     Refused(Refusal),
     /// The key may be shown: its reveal is on record.
     Revealed(Revealed),
-    /// The new history has begun.
-    ClusterRecovered,
     /// Commands up to this level are allowed, and perhaps beyond.
     FeatureLevel(FeatureLevel),
-    /// The node has departed, and the keyring is replaced.
-    NodeRemoved,
     /// The policy is in force.
     PolicySet {
         /// Its version; counts every change, from 1.
@@ -62,8 +55,6 @@ pub enum Reply {
     },
     /// A step of resealing is done. The record has the progress of the pass.
     Resealed(ResealRecord),
-    /// The keyring holds no older data keys any more.
-    DataKeysDropped,
     /// The key is the one in use, now or since an earlier entry.
     KeyConfirmed(KeyConfirmed),
     /// The outcome of each upload, in the order of the command.
@@ -86,30 +77,8 @@ pub enum Reply {
     MachinesImported(Vec<ImportOutcome>),
     /// The outcome of each salvaged key, in the order of the command.
     Salvaged(Vec<SalvageOutcome>),
-    /// The machines of the command are migrated, as far as they needed it.
-    Reviewed,
-    /// The sessions have ended, now or since an earlier entry.
-    SignedOut,
-    /// The command of enrolment has taken effect, now or since an earlier entry.
-    EnrolmentChanged,
-    /// The command about a backup has taken effect.
-    BackupRecorded,
-    /// The change to users, devices or names has taken effect, now or since an earlier entry.
-    AccessChanged,
     /// The outcome of each imported person, in the order of the command.
     PeopleImported(Vec<ImportOutcome>),
     /// There is more to do than one entry may. The same command continues.
     Unfinished,
-    /// The form in which a reveal is remembered. No caller gets it.
-    Repeatable(Revealed, RepeatLimit),
-    /// The next expired audit records are deleted, if there were any.
-    AuditExpired,
-    /// The correction has taken effect, now or since an earlier entry.
-    Corrected,
-    /// The offline recipients are changed, or the request for one is noted, now or since an earlier entry.
-    RecipientsChanged,
-    /// The part of a revocation list is stored.
-    ListPartStored,
-    /// The sign-in, or the change to a receiver, has taken effect, now or since an earlier entry.
-    Noted,
 }

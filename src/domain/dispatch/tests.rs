@@ -8,29 +8,31 @@ use strongroom_values::limits::TEXT_MAX_BYTES;
 use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
+use super::*;
+use super::{Action, Reply};
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
-use crate::audit::{AuditRecord, self};
+use crate::audit;
 use crate::callers::denial::DENIALS_PER_HOUR_MAX;
 use crate::callers::source::SOURCE_ADDRESS_MAX_BYTES;
 use crate::compliance::upload::{COMPLIANCE_BATCH_MAX, Contact, UploadOutcome};
 use crate::computers::reported::MachineReport;
 use crate::computers::reported::history::CHANGES_MAX;
-use crate::computers::{MACHINES_PER_ENTRY_MAX, MachineRecord, USERS_PER_MACHINE_MAX, self};
+use crate::computers::{self, MACHINES_PER_ENTRY_MAX, MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::context::requests::REQUESTS_MAX;
 use crate::filing::rotation::ConfirmKey;
 use crate::import_log::ImportOutcome;
 use crate::keys::rotation::all_keys_of;
-use crate::keys::{FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey, self};
+use crate::keys::{self, FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
 use crate::policy::commands::SetPolicy;
 use crate::policy::reason::{REASON_MAX_BYTES, check_reason};
 use crate::reveals::Reveal;
+use crate::reveals::RevealEvent;
 use crate::search::find::{FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, Query};
 use crate::state::{Row as _, StateExt as _, Table};
-use crate::testing::{TestReplica, apply, command, escrow, machine, plain, report, reveal, self};
+use crate::testing::{self, TestReplica, apply, command, escrow, machine, plain, report, reveal};
 use crate::trail::AuditEvent;
+use crate::trail::AuditRecord;
 use crate::{approvals, search};
-use super::*;
-use super::{Action, Reply};
 
 /// How many keys of the machine an escrow looks at.
 fn looked_at(replica: &TestReplica) -> usize {
@@ -57,7 +59,7 @@ fn a_machine_that_rotates_for_years_always_has_room_and_no_escrow_looks_at_what_
     assert_eq!((found.keys.len(), found.truncated), (FIND_LIMIT_MAX, true));
     assert_eq!(found.keys[0].key.id, KeyId(Uuid::from_u128(rotations)));
     let known = computers::machine(&replica.state, &machine()).unwrap().unwrap();
-    assert_eq!(all_keys_of(&replica.state, &known).unwrap().len(), rotations as usize);
+    assert_eq!(all_keys_of(&replica.state, &known.id).unwrap().len(), rotations as usize);
     // The first one again is the same key.
     let again = replica.apply(Role::Importer, Action::Escrow(escrow(1)));
     assert!(matches!(again, Reply::Escrowed(kept) if kept.already_escrowed));
@@ -326,7 +328,11 @@ fn a_reveal_for_which_too_many_wait_already_is_on_record_as_denied() {
     );
     let newest = audit::heads(&replica.state).unwrap().audit.sequence;
     let record = AuditRecord::after(&replica.state, newest - 1, 1).unwrap().remove(0);
-    assert!(matches!(record.event, AuditEvent::Reveal { denied: Some(_), .. }), "{:?}", record.event);
+    assert!(
+        matches!(record.event, AuditEvent::Reveals(RevealEvent::Reveal { denied: Some(_), .. })),
+        "{:?}",
+        record.event
+    );
 }
 
 #[test]

@@ -1,27 +1,22 @@
 //! Changes that no caller can ask for. They are for data that was decided elsewhere, and skip the checks of a command.
 
-use std::collections::BTreeMap;
-
 use strongroom_values::ids::{Identity, LogPosition, RequestId, Role, Timestamp};
 
+use super::{Action, Command};
 use crate::approvals::switch::Control;
+use crate::audit::Event;
 use crate::callers::source::Source;
 use crate::cluster::ClusterRecord;
 use crate::computers::edit::AccessEdit;
 use crate::computers::{Computer, MachineRecord};
-use crate::context::{ApplyError, Context};
-use crate::import_log::totals::count;
-use crate::imports::computer_rows;
-use crate::imports::preview::ForeseenRow;
-use crate::naming::labels;
+use crate::context::ApplyError;
+use crate::imports::preview::{self, ForeseenRow};
 use crate::reveals::{Reveal, record};
+use crate::salvage;
 use crate::salvage::keys::SalvagedKey;
 use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
-use crate::trail::AuditEvent;
-use crate::{import_log, salvage};
-use super::{Action, Command};
+use crate::state::{Rows, RowsExt as _, State, StateError};
 
 /// Records that the caller of `command` was shown the key of `reveal`, and makes its rotation due. The caller gains
 /// nothing by that: a retry of the request is decided like a new one.
@@ -36,8 +31,9 @@ pub fn record_as_shown(
     command: &Command,
     reveal: &Reveal,
 ) -> Result<bool, StateError> {
-    let mut context = Context::new(state, position, command)?;
-    let is_recorded = record::record_as_shown(&mut context, reveal)?;
+    let mut context = command.context(state, position)?;
+    let page = if let Action::RevealMany(page) = &command.action { Some(page) } else { None };
+    let is_recorded = record::record_as_shown(&mut context, reveal, page)?;
     if is_recorded {
         context.end();
     }
@@ -49,9 +45,9 @@ pub fn audit(
     state: &mut dyn State,
     position: LogPosition,
     command: &Command,
-    event: AuditEvent,
+    event: impl Event,
 ) -> Result<(), StateError> {
-    let mut context = Context::new(state, position, command)?;
+    let mut context = command.context(state, position)?;
     context.audit(event);
     context.end();
     Ok(())
@@ -67,7 +63,7 @@ pub fn keep_key(
 ) -> Result<(), StateError> {
     // The sender of the key must not become a device of the computer.
     let command = of_node(state, Source::new(command.source.node, ""), command.at)?;
-    let mut context = Context::new(state, position, &command)?;
+    let mut context = command.context(state, position)?;
     salvage::keys::keep_in_any_case(&mut context, key)?;
     context.end();
     Ok(())
@@ -81,7 +77,7 @@ pub fn store_computer(
     computer: Computer,
 ) -> Result<(), StateError> {
     let command = of_node(state, Source::new(0, ""), at)?;
-    let mut context = Context::new(state, position, &command)?;
+    let mut context = command.context(state, position)?;
     let mut edit = AccessEdit::without_caller(&context, machine)?;
     edit.access = computer;
     edit.finish(&mut context)?;
@@ -110,20 +106,7 @@ impl Command {
         rows: Vec<ForeseenRow>,
     ) -> Result<(), StateError> {
         Control::delete(copy, ONLY_ROW);
-        let foreseen = Context::begin(copy, position, self).and_then(|(mut context, _)| {
-            import_log::begin(&mut context)?;
-            let mut meant = BTreeMap::new();
-            for ForeseenRow { mut machine, label, notes, key } in rows {
-                let label = label.with_lost_zeros(context.state)?;
-                if !label.is_blank() {
-                    labels::store(&mut context, &label)?;
-                    machine.machine = label.place(context.state)?.id();
-                }
-                let key = key.map(|key| key.store(&mut context, &machine, &mut meant)).transpose()?.flatten();
-                computer_rows::note(&mut context, &machine, notes, key)?;
-            }
-            Ok(count(&mut context)?)
-        });
+        let foreseen = self.begin(copy, position).and_then(|mut context| preview::apply(&mut context, rows));
         foreseen.or_else(|refused: ApplyError| refused.into_refusal().map(drop))
     }
 }

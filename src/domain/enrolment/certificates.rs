@@ -9,18 +9,53 @@ use strongroom_values::digest::Canonical;
 use strongroom_values::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Role, Timestamp};
 use strongroom_values::refusal::Refusal;
 
+use super::commands::{self, REVOKED_PAIR, namesakes, store};
 use crate::computers::devices::enrolled::{DeviceRecord, is_enrolled};
 use crate::computers::names::{domain_of, is_same_domain, resolve};
-use crate::computers::{edit, self};
+use crate::computers::{self, edit};
 use crate::context::{ApplyError, Context};
+use crate::enrolment::EnrolmentEvent;
 use crate::state::rows::row;
 use crate::state::{Rows, RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 use crate::{denials, policy};
-use super::commands::{REVOKED_PAIR, namesakes, self, store};
 
 /// How far a certificate's validity may be backdated from its time of issue. AD CS backdates it by ten minutes.
 const BACKDATED_MAX_MS: u64 = 15 * 60 * 1_000;
+/// Most computer certificates with the same name, issued in the same second, that can enrol a device.
+const CERTIFICATES_PER_SECOND_MAX: usize = 16;
+
+/// The newest computer certificates that have enrolled a name. Neither these nor older ones can enrol another device,
+/// so a replaced disk cannot take the computer back. The row remains after a release or a purge, so it holds only a
+/// digest of the name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsedCertificates {
+    /// A digest of the name.
+    pub name: [u8; 32],
+    /// When these certificates became valid, which is the same time for all of them.
+    pub issued_at: Timestamp,
+    /// The [`ComputerCertificate::holder`] of each.
+    pub holders: Vec<DeviceId>,
+}
+
+impl UsedCertificates {
+    /// The used certificates of `machine`.
+    pub(crate) fn read(rows: &dyn Rows, machine: &MachineId) -> Result<Self, StateError> {
+        let name =
+            Canonical::new("strongroom computer name v1").bytes(&DeviceRecord::row_key(machine)).sha256();
+        Ok(rows.row(&name)?.unwrap_or(Self { name, issued_at: Timestamp(0), holders: Vec::new() }))
+    }
+
+    /// The row with `certificate` added. `None` if the certificate was used before, is older than the stored ones, or
+    /// exceeds [`CERTIFICATES_PER_SECOND_MAX`].
+    pub(crate) fn with(mut self, certificate: &ComputerCertificate) -> Option<Self> {
+        if certificate.issued_at > self.issued_at {
+            (self.issued_at, self.holders) = (certificate.issued_at, Vec::new());
+        }
+        let is_new = certificate.issued_at == self.issued_at && !self.holders.contains(&certificate.holder);
+        self.holders.push(certificate.holder);
+        (is_new && self.holders.len() <= CERTIFICATES_PER_SECOND_MAX).then_some(self)
+    }
+}
 
 pub(crate) fn enrol(
     context: &mut Context<'_>,
@@ -72,7 +107,7 @@ pub(crate) fn enrol(
         (is_rejected || (was_revoked && used.is_none()))
             .then(|| format!("an officer has revoked the device of {machine} that had this certificate: get a new certificate"))
     };
-    let event = AuditEvent::ComputerEnrolled {
+    let event = EnrolmentEvent::ComputerEnrolled {
         machine: machine.clone(),
         public_key: HEXLOWER.encode(public_key),
         certificate: certificate.name.clone(),
@@ -135,42 +170,6 @@ fn former_devices(
         }
     }
     Ok((former, possible_duplicate))
-}
-
-/// Most computer certificates with the same name, issued in the same second, that can enrol a device.
-const CERTIFICATES_PER_SECOND_MAX: usize = 16;
-
-/// The newest computer certificates that have enrolled a name. Neither these nor older ones can enrol another device,
-/// so a replaced disk cannot take the computer back. The row remains after a release or a purge, so it holds only a
-/// digest of the name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UsedCertificates {
-    /// A digest of the name.
-    pub name: [u8; 32],
-    /// When these certificates became valid, which is the same time for all of them.
-    pub issued_at: Timestamp,
-    /// The [`ComputerCertificate::holder`] of each.
-    pub holders: Vec<DeviceId>,
-}
-
-impl UsedCertificates {
-    /// The used certificates of `machine`.
-    pub(crate) fn read(rows: &dyn Rows, machine: &MachineId) -> Result<Self, StateError> {
-        let name =
-            Canonical::new("strongroom computer name v1").bytes(&DeviceRecord::row_key(machine)).sha256();
-        Ok(rows.row(&name)?.unwrap_or(Self { name, issued_at: Timestamp(0), holders: Vec::new() }))
-    }
-
-    /// The row with `certificate` added. `None` if the certificate was used before, is older than the stored ones, or
-    /// exceeds [`CERTIFICATES_PER_SECOND_MAX`].
-    pub(crate) fn with(mut self, certificate: &ComputerCertificate) -> Option<Self> {
-        if certificate.issued_at > self.issued_at {
-            (self.issued_at, self.holders) = (certificate.issued_at, Vec::new());
-        }
-        let is_new = certificate.issued_at == self.issued_at && !self.holders.contains(&certificate.holder);
-        self.holders.push(certificate.holder);
-        (is_new && self.holders.len() <= CERTIFICATES_PER_SECOND_MAX).then_some(self)
-    }
 }
 
 row!(UsedCertificates, UsedCertificates, |used| used.name.to_vec());

@@ -7,27 +7,26 @@ use strongroom_values::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Times
 use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::DAY_MS;
 
+use super::{DEVICES_PER_KEY_MAX, EnrolmentAction, KEY_DAYS_MAX, RevokedKeys, certificates};
 use crate::callers::Operation;
 use crate::callers::reason::EndCause;
-use crate::compliance::upload::agents::edit_agent;
-use crate::computers::MachineRecord;
-use crate::computers::devices::agent_record::Noted;
-use crate::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope, devices_of, is_enrolled};
+use crate::computers::devices::agent_record::AgentRecord;
+use crate::computers::devices::enrolled::{
+    DeviceRecord, EnrolmentKeyRecord, EnrolmentScope, devices_of, is_enrolled,
+};
 use crate::computers::edit::edit;
 use crate::computers::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
 use crate::computers::reported::contact::is_contact_due;
+use crate::computers::{self, MachineRecord};
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
-use crate::state::keyed::KeyedRow as _;
+use crate::enrolment::EnrolmentEvent;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 use crate::{denials, policy};
-use super::{DEVICES_PER_KEY_MAX, EnrolmentAction, KEY_DAYS_MAX, RevokedKeys, certificates};
 
 pub(super) const REVOKED_PAIR: &str = "this agent's enrolment was revoked. Delete its private key and certificate (on \
     Linux, client.key and client.crt in /var/lib/strongroom-agent), and enrol it again";
 
-pub(crate) fn apply(context: &mut Context<'_>, action: &EnrolmentAction) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, action: &EnrolmentAction) -> Result<(), ApplyError> {
     if !matches!(action, EnrolmentAction::Enrol { .. } | EnrolmentAction::EnrolComputer { .. }) {
         context.check_role(Operation::ManageEnrolment, "manage enrolment")?;
     }
@@ -44,7 +43,7 @@ pub(crate) fn apply(context: &mut Context<'_>, action: &EnrolmentAction) -> Resu
         }
         EnrolmentAction::RevokeDevice { machine } => revoke(context, machine)?,
     }
-    Ok(Reply::EnrolmentChanged)
+    Ok(())
 }
 
 fn create_key(
@@ -79,7 +78,7 @@ fn create_key(
         is_revoked: false,
         revokes_devices: false,
     });
-    context.audit(AuditEvent::EnrolmentKeyCreated {
+    context.audit(EnrolmentEvent::EnrolmentKeyCreated {
         enrolment_key: id,
         scope: scope.clone(),
         devices,
@@ -104,7 +103,7 @@ pub(crate) fn revoke_key(
         if with_devices {
             RevokedKeys::add(context.state, id, context.at)?;
         }
-        context.audit(AuditEvent::EnrolmentKeyRevoked { enrolment_key: id, with_devices });
+        context.audit(EnrolmentEvent::EnrolmentKeyRevoked { enrolment_key: id, with_devices });
     }
     Ok(())
 }
@@ -154,7 +153,7 @@ fn mark_revoked(context: &mut Context<'_>, device: DeviceRecord) -> Result<(), S
     if device.is_revoked {
         return Ok(());
     }
-    context.audit(AuditEvent::DeviceRevoked { machine: device.machine.clone() });
+    context.audit(EnrolmentEvent::DeviceRevoked { machine: device.machine.clone() });
     store(context, DeviceRecord { is_revoked: true, ..device }, false)
 }
 
@@ -172,7 +171,7 @@ pub(super) fn machine_of(
     context: &Context<'_>,
     device: &DeviceRecord,
 ) -> Result<Option<MachineRecord>, StateError> {
-    crate::computers::machine(context.state, &resolve(context.state, &device.machine, "")?.id())
+    computers::machine(context.state, &resolve(context.state, &device.machine, "")?.id())
 }
 
 fn enrol(
@@ -191,9 +190,7 @@ fn enrol(
     let is_for_one_machine = matches!(key.scope, EnrolmentScope::Machine(_));
     register(context, key, machine, public_key)?;
     // The same key pair may already have checked in under this name.
-    if let Some(existing) =
-        crate::computers::machine(context.state, &resolve(context.state, machine, "")?.id())?
-    {
+    if let Some(existing) = computers::machine(context.state, &resolve(context.state, machine, "")?.id())? {
         edit(context, &existing, |access| {
             access.note_enrolled(DeviceId::of(public_key), is_for_one_machine)
         })?;
@@ -208,8 +205,8 @@ fn event_or_refusal(
     key: &EnrolmentKeyRecord,
     (machine, public_key): (&MachineId, &PublicKeyHash),
     denied: Option<String>,
-) -> Result<AuditEvent, ApplyError> {
-    let event = AuditEvent::DeviceEnrolled {
+) -> Result<EnrolmentEvent, ApplyError> {
+    let event = EnrolmentEvent::DeviceEnrolled {
         machine: machine.clone(),
         public_key: HEXLOWER.encode(public_key),
         enrolment_key: key.id,
@@ -336,14 +333,13 @@ pub(crate) fn note_enrolment(
     is_refused: bool,
 ) -> Result<(), StateError> {
     let (id, now) = (resolve(context.state, name, "")?.id(), context.at);
-    if crate::computers::machine(context.state, &id)?.is_none() {
+    if computers::machine(context.state, &id)?.is_none() {
         return Ok(());
     }
-    edit_agent(context, &id, |record| {
+    AgentRecord::edit(context, &id, |record| {
         // A refused agent retries at every check-in, so update the time only every 12 hours.
         if !is_refused || is_contact_due(record.refused_at, now) {
             record.refused_at = is_refused.then_some(now);
         }
-        Noted::default()
     })
 }

@@ -1,15 +1,30 @@
+//! Enrolment: a device gets its certificate from any node, in exchange for an enrolment key or a computer certificate.
+//! The enrolled devices are stored with their [computer](crate::computers::devices::enrolled).
+//!
+//! | file | contents |
+//! |---|---|
+//! | `commands` | creates and revokes enrolment keys, and enrols and revokes devices |
+//! | `certificates` | enrols a device that has a computer certificate |
+
 pub mod certificates;
 pub(crate) mod commands;
+mod events;
 
 use serde::{Deserialize, Serialize};
 use strongroom_rows::StateError;
 use strongroom_values::certificates::{ComputerCertificate, PublicKeyHash};
 use strongroom_values::ids::{EnrolmentKeyId, MachineId, Timestamp};
 
+pub use self::events::EnrolmentEvent;
 use crate::computers::devices::Sender;
 use crate::computers::devices::enrolled::EnrolmentScope;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, RowsExt as _, State, StateExt as _};
+
+/// Most devices that one enrolment key enrols.
+pub const DEVICES_PER_KEY_MAX: u32 = 1_000_000;
+/// Longest life of an enrolment key, in days.
+pub const KEY_DAYS_MAX: u32 = 365;
 
 /// The enrolment keys that were revoked together with their devices, each with the time: one row. A key may have enrolled
 /// the whole fleet, so its revocation writes no row of a computer.
@@ -42,14 +57,6 @@ impl RevokedKeys {
     }
 }
 
-row!(RevokedKeys, RevokedKeys, |_| ONLY_ROW.to_vec());
-
-/// Most devices that one enrolment key enrols.
-pub const DEVICES_PER_KEY_MAX: u32 = 1_000_000;
-
-/// Longest life of an enrolment key, in days.
-pub const KEY_DAYS_MAX: u32 = 365;
-
 /// The commands of enrolment. Repeating one changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the fields are those of the records")]
@@ -65,3 +72,5 @@ pub enum EnrolmentAction {
     /// Register the key pair of a computer. The proposing node has verified the certificate.
     EnrolComputer { certificate: ComputerCertificate, public_key: PublicKeyHash },
 }
+
+row!(RevokedKeys, RevokedKeys, |_| ONLY_ROW.to_vec());

@@ -8,7 +8,7 @@ use crate::context::{ApplyError, Context};
 use crate::filing::claims::keep_first_place;
 use crate::filing::copies;
 use crate::filing::refile::{self, Verdict};
-use crate::import_log::{limit, log};
+use crate::import_log::{self, limit, log};
 use crate::keys::KeyRecord;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{KeyClaim, KeySources, Withdrawal};
@@ -19,7 +19,11 @@ pub(crate) fn is_new_machine(context: &Context<'_>, id: &MachineId) -> Result<bo
     let Some(machine) = computers::machine(context.state, id)? else { return Ok(true) };
     Ok(log(context)?.is_some_and(|log| log.began_at <= machine.first_seen)
         && computers::last_contact(context.state, id)?.is_none()
-        && access_of(context, id)?.imports.0.iter().all(|import| Some(*import) == context.import))
+        && access_of(context, id)?
+            .imports
+            .0
+            .iter()
+            .all(|import| Some(*import) == import_log::current(context)))
 }
 
 /// Records the claim of the offer's import on `key`, and applies the row's flags for a disclosed or invalid key.

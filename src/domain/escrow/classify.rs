@@ -5,14 +5,12 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::package_bytes;
 
 use super::{Escrow, Offer};
-use crate::cluster::KeyringRecord;
 use crate::computers::names::{NamedMachine, resolve};
 use crate::computers::{self, MachineRecord};
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
 use crate::filing::copies;
 use crate::keys::sources::{KeySources, SecretRecord};
-use crate::keys::{self, KeyRecord, MachineKey};
+use crate::keys::{self, KeyRecord, KeyringRecord, MachineKey};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateError};
 
@@ -148,10 +146,7 @@ fn find_same_key(
 
 /// The reply to an escrow that is sealed under an old data key; `None` if it uses the current one. The reply is not
 /// remembered, because the node seals the key again and repeats the same request.
-pub(super) fn sealed_with_old_key(
-    context: &Context<'_>,
-    escrow: &Escrow,
-) -> Result<Option<Reply>, ApplyError> {
+pub(super) fn check_data_key(context: &Context<'_>, escrow: &Escrow) -> Result<(), ApplyError> {
     let current = match context.state.shared::<KeyringRecord>(ONLY_ROW)? {
         Some(keyring) => keyring.current_key_version,
         None => return Err(StateError("an initialised cluster has no keyring".into()).into()),
@@ -160,7 +155,7 @@ pub(super) fn sealed_with_old_key(
         .map(|sealed| sealed.map(|sealed| sealed.key_version));
     let mut versions = versions.into_iter().flatten();
     if versions.clone().all(|version| version == current) {
-        return Ok(None);
+        return Ok(());
     }
     if versions.any(|version| version > current) {
         // This data key does not exist, so nobody could open the secret.
@@ -171,7 +166,7 @@ pub(super) fn sealed_with_old_key(
         )
         .into());
     }
-    Ok(Some(Reply::OldDataKey { current }))
+    Err(ApplyError::OldDataKey { current })
 }
 
 /// Whether the derived id of `escrow` belongs to a retired key. The same secret may have come with its real id since,

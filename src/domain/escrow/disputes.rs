@@ -22,14 +22,13 @@ use strongroom_values::ids::{KeyId, MachineId, RequestId, VolumeId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::order::Order as _;
 
-use super::classify::{has_package, is_same, sealed_with_old_key};
+use super::classify::{check_data_key, has_package, is_same};
 use super::{Escrow, Offer, claims};
 use crate::approvals;
 use crate::audit::decisions::Subject;
 use crate::computers::keys::{in_use, shared};
 use crate::computers::{self, MachineAccess, access_of};
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
 use crate::filing::{copies, misfiled};
 use crate::import_log::limit::ChangePermit;
 use crate::keys::rotation::{first_keys_of, recent_keys_of};
@@ -63,8 +62,6 @@ pub(super) enum CopyCase {
 pub(super) enum OwnCase {
     /// No stored key changes.
     Stays,
-    /// The offer must be sealed again first.
-    OldDataKey(Reply),
     /// An import repeats a row that has since been corrected.
     Repeated(Repeat),
     /// The offer is the same key as a stored one, and may update it.
@@ -143,7 +140,7 @@ pub(super) fn classify_copy(
     // The key was imported without a computer, and the offer now names one.
     if copy.machine.is_stand_in() && is_same_id {
         let moves = offer.import.is_some()
-            || access_of(context, &escrow.machine)?.is_authoritative(context.command.source.device());
+            || access_of(context, &escrow.machine)?.is_authoritative(context.source.device());
         return Ok(if moves { CopyCase::Moves } else { CopyCase::Stays });
     }
     let Some(import) = offer.import else {
@@ -197,7 +194,7 @@ fn is_other_record(
     machine: &MachineId,
 ) -> Result<bool, StateError> {
     let access = access_of(context, machine)?;
-    let device = context.command.source.device();
+    let device = context.source.device();
     // An unverified device must not give the other record's keys to the users of a computer that is in use.
     let is_caller_credible =
         access.is_authoritative(device) || computers::last_contact(context.state, machine)?.is_none();
@@ -288,7 +285,7 @@ pub(super) fn plan_take_over(
         && key.sealed_package.is_none();
     let revival = match offer.is_of_device(context) {
         _ if sources.stands_for.is_some() => Revival::No,
-        true if access.is_authoritative(context.command.source.device()) => Revival::Yes,
+        true if access.is_authoritative(context.source.device()) => Revival::Yes,
         // The escrow is acknowledged, so the key must not stay withdrawn. But the unverified device may be another
         // computer with the same name.
         true if sources.is_undone() => Revival::IfAlone,
@@ -308,9 +305,7 @@ fn decide_contested_id(
     local_copies: &[KeyRecord],
 ) -> Result<OwnCase, ApplyError> {
     let (escrow, rival) = (offer.escrow, rival_among(context, offer.escrow, local_copies)?);
-    if let Some(reply) = sealed_with_old_key(context, escrow)? {
-        return Ok(OwnCase::OldDataKey(reply));
-    }
+    check_data_key(context, escrow)?;
     let access = access_of(context, &holder.machine)?;
     if offer.import.is_some()
         && holder.fingerprint == escrow.fingerprint
@@ -354,10 +349,8 @@ fn decide_contested_id(
     let wins = (holder_gives_way && !offer.notes.is_invalid)
         || overrules
         || (is_import_of_same_machine
-            && access.outranks_imports(
-                context.command.source.device(),
-                &recent_keys_of(context.state, &holder.machine)?,
-            ));
+            && access
+                .outranks_imports(context.source.device(), &recent_keys_of(context.state, &holder.machine)?));
     Ok(match () {
         () if wins => OwnCase::Wins { holder, rival, overrules },
         () if is_import_of_same_machine => OwnCase::StoredAsDisputed { holder: holder.id, rival },

@@ -1,49 +1,47 @@
-//! Makes the changes for a classified escrow, and builds the reply.
+//! Makes the changes for a classified escrow, and builds the outcome.
 
 use strongroom_values::deposit::RowNotes;
 use strongroom_values::ids::{MachineId, RequestId, Role};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
-use crate::cluster::KeyringRecord;
+use super::classify::{Case, check_data_key, differences, has_package};
+use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
+use super::{DISPUTED_MAX, Escrow, Escrowed, Offer, Outcome, claims, store};
 use crate::computers::edit::AccessEdit;
 use crate::computers::keys::{in_use, shared};
-use crate::computers::{MachineRecord, access_of, basics, self};
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
-use crate::filing::refile::{Verdict, self};
-use crate::filing::{capacity, copies, misfiled, self};
+use crate::computers::{self, MachineRecord, access_of, basics};
+use crate::context::requests::Remembered;
+use crate::context::{ApplyError, Context};
+use crate::filing::refile::{self, Verdict};
+use crate::filing::{self, KeyEvent, capacity, copies, misfiled};
 use crate::import_log::limit::ChangePermit;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, self};
+use crate::keys::{self, KEYS_PER_MACHINE_MAX, KeyRecord, KeyringRecord, MachineKey};
 use crate::naming::merge;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 use crate::{denials, import_log};
-use super::classify::{Case, differences, has_package, sealed_with_old_key, self};
-use super::disputes::{CopyCase, OwnCase, Repeat, Revival, TakeOver, self};
-use super::{DISPUTED_MAX, Escrow, Escrowed, Offer, claims, store};
 
 /// Executes `case`. `Readdressed` and `Overlaps` are preparatory steps, after which the escrow is classified again.
-pub(super) fn execute(context: &mut Context<'_>, offer: &Offer<'_>, case: Case) -> Result<Reply, ApplyError> {
+pub(super) fn execute(
+    context: &mut Context<'_>,
+    offer: &Offer<'_>,
+    case: Case,
+) -> Result<Outcome, ApplyError> {
     let escrow = offer.escrow;
     match case {
         Case::New { machine, copies } => add_new(context, offer, machine, &copies),
         Case::Repeated(key) => Ok(store::already_escrowed(context, &key, offer)?),
         Case::Completes(key) => complete(context, offer, key),
         Case::Readdressed { machine, holder } => {
-            match sealed_for_another_name(context, offer, machine.is_some())? {
-                Some(reply) => Ok(reply),
-                None => {
-                    execute(context, offer, classify::classify_on_machine(context, escrow, machine, holder)?)
-                }
-            }
+            check_name(context, offer, machine.is_some())?;
+            execute(context, offer, classify::classify_on_machine(context, escrow, machine, holder)?)
         }
         Case::Overlaps { secret, holder } => match settle_disputes(context, offer, &secret, holder)? {
-            Some(reply) => Ok(reply),
+            Some(outcome) => Ok(outcome),
             None => {
                 let holder = keys::key(context.state, escrow.key_id)?;
                 execute(context, offer, classify::without_disputes(context, offer, holder)?)
@@ -63,14 +61,12 @@ fn add_new(
     offer: &Offer<'_>,
     machine: Option<MachineRecord>,
     copies: &[MachineKey],
-) -> Result<Reply, ApplyError> {
+) -> Result<Outcome, ApplyError> {
     let Offer { escrow, state, .. } = *offer;
     if machine.is_some() && !capacity::reserve_slot(context, &escrow.machine)? {
         return Err(machine_is_full(&escrow.machine).into());
     }
-    if let Some(reply) = sealed_with_old_key(context, escrow)? {
-        return Ok(reply);
-    }
+    check_data_key(context, escrow)?;
     let edit = AccessEdit::of(context, &escrow.machine, machine.as_ref())?;
     if state == KeyState::Pending {
         store::displace(context, &unarchived_keys(context, machine.as_ref())?, escrow, &edit)?;
@@ -79,7 +75,7 @@ fn add_new(
     if escrow.key_id_given && state == KeyState::Active {
         store::retire_derived_ids(context, copies, &key)?;
     }
-    Ok(Reply::Escrowed(store::escrowed(&key, false)))
+    Ok(Outcome::Stored(store::escrowed(&key, false)))
 }
 
 /// The keys that an escrow is compared with. Empty for an unknown computer.
@@ -99,11 +95,9 @@ pub(crate) fn machine_is_full(machine: &MachineId) -> Refusal {
 }
 
 /// Adds the key package or a better volume name to the `stored` key.
-fn complete(context: &mut Context<'_>, offer: &Offer<'_>, stored: KeyRecord) -> Result<Reply, ApplyError> {
+fn complete(context: &mut Context<'_>, offer: &Offer<'_>, stored: KeyRecord) -> Result<Outcome, ApplyError> {
     let escrow = offer.escrow;
-    if let Some(reply) = sealed_with_old_key(context, escrow)? {
-        return Ok(reply);
-    }
+    check_data_key(context, escrow)?;
     // Take the ciphertext of the escrow, which is sealed for the new volume name. The fingerprint shows that the secret
     // is the same.
     let key = KeyRecord {
@@ -116,43 +110,41 @@ fn complete(context: &mut Context<'_>, offer: &Offer<'_>, stored: KeyRecord) -> 
     Ok(store::already_escrowed(context, &key, offer)?)
 }
 
-/// The reply to an escrow that is sealed for another name than the one under which its computer is stored. `OldDataKey`
+/// The outcome to an escrow that is sealed for another name than the one under which its computer is stored. `OldDataKey`
 /// makes the node seal the key again. The computer's domain is stored first, so that the node then finds the right
 /// name.
-pub(super) fn sealed_for_another_name(
+pub(super) fn check_name(
     context: &mut Context<'_>,
     offer: &Offer<'_>,
     is_known: bool,
-) -> Result<Option<Reply>, StateError> {
+) -> Result<(), ApplyError> {
     let name = &offer.escrow.machine;
     if (is_known && offer.domain.is_empty())
         || basics::resolve_and_note(context, name, offer.domain)? == *name
     {
-        return Ok(None);
+        return Ok(());
     }
     let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
-    Ok(Some(Reply::OldDataKey { current }))
+    Err(ApplyError::OldDataKey { current })
 }
 
 /// Resolves each key that has the offered secret or id. A step may move other keys, so each key is classified only
-/// after the previous step. `None` if no step has produced a reply.
+/// after the previous step. `None` if no step has produced a outcome.
 fn settle_disputes(
     context: &mut Context<'_>,
     offer: &Offer<'_>,
     secret: &SecretRecord,
     holder: Option<KeyRecord>,
-) -> Result<Option<Reply>, ApplyError> {
+) -> Result<Option<Outcome>, ApplyError> {
     let is_known = computers::machine(context.state, &offer.escrow.machine)?.is_some();
-    if let Some(reply) = sealed_for_another_name(context, offer, is_known)? {
-        return Ok(Some(reply));
-    }
+    check_name(context, offer, is_known)?;
     for candidate in disputes::copies_elsewhere(context, offer.escrow, secret, holder)? {
         if let Some(copy) =
             keys::key(context.state, candidate.id)?.filter(|current| current.machine == candidate.machine)
-            && let Some(reply) =
+            && let Some(outcome) =
                 resolve_copy(context, offer, &copy, disputes::classify_copy(context, offer, &copy)?)?
         {
-            return Ok(Some(reply));
+            return Ok(Some(outcome));
         }
     }
     resolve_own(context, offer, disputes::classify_own(context, offer)?)
@@ -163,7 +155,7 @@ fn resolve_copy(
     offer: &Offer<'_>,
     copy: &KeyRecord,
     case: CopyCase,
-) -> Result<Option<Reply>, ApplyError> {
+) -> Result<Option<Outcome>, ApplyError> {
     let machine = &offer.escrow.machine;
     let new_place = || KeyPlace { machine: machine.clone(), ..copy.place() };
     match case {
@@ -174,9 +166,9 @@ fn resolve_copy(
                 in_use::note_elsewhere(context.state, copy, &import);
             }
             in_use::note_key(context.state, copy)?;
-            return Ok(Some(Reply::Escrowed(store::escrowed(copy, true))));
+            return Ok(Some(Outcome::Stored(store::escrowed(copy, true))));
         }
-        CopyCase::Deferred => return Ok(Some(Reply::Unfinished)),
+        CopyCase::Deferred => return Ok(Some(Outcome::Deferred)),
         CopyCase::Moves if offer.import.is_some() => claims::claim_move(context, offer, copy, new_place())?,
         CopyCase::Moves => drop(refile::move_to_place(context, copy, new_place())?),
         CopyCase::JoinsMachines => {
@@ -210,11 +202,11 @@ fn resolve_own(
     context: &mut Context<'_>,
     offer: &Offer<'_>,
     case: OwnCase,
-) -> Result<Option<Reply>, ApplyError> {
+) -> Result<Option<Outcome>, ApplyError> {
     let escrow = offer.escrow;
     match case {
         OwnCase::Stays => Ok(None),
-        OwnCase::OldDataKey(reply) => Ok(Some(reply)),
+
         OwnCase::Repeated(repeat) => Ok(Some(answer_repeat(context, offer, repeat)?)),
         OwnCase::TakesOver(plan) => {
             let key = take_over(context, offer, plan)?;
@@ -228,9 +220,9 @@ fn resolve_own(
                 let (key_id, machine, state) =
                     (escrowed.key_id, escrowed.machine.clone(), KeyState::Disputed);
                 let reason = format!("a device that has proved no key sent it for the imported key {holder}");
-                context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
+                context.audit(KeyEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
             }
-            Ok(Some(Reply::Escrowed(Escrowed { key_id: escrow.key_id, ..escrowed })))
+            Ok(Some(Outcome::Stored(Escrowed { key_id: escrow.key_id, ..escrowed })))
         }
         OwnCase::Wins { holder, rival, overrules } => {
             let loser = refile::free_id(context, &holder, rival.as_ref())?;
@@ -263,7 +255,7 @@ fn answer_repeat(
     context: &mut Context<'_>,
     offer: &Offer<'_>,
     Repeat { key, assigns_user, notes }: Repeat,
-) -> Result<Reply, StateError> {
+) -> Result<Outcome, StateError> {
     let escrow = if assigns_user { offer.escrow } else { &without_user(offer.escrow) };
     store::already_escrowed(context, &key, &Offer { escrow, notes, ..*offer })
 }
@@ -314,27 +306,18 @@ fn overrule(context: &mut Context<'_>, key: &KeyRecord, import: RequestId) -> Re
 }
 
 /// Refuses an escrow that conflicts with the stored key of the same id, and audits the attempt.
-fn conflict(context: &mut Context<'_>, stored: &KeyRecord, offer: &Offer<'_>) -> Result<Reply, ApplyError> {
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
-    if let Some(reply) = sealed_with_old_key(context, offer.escrow)? {
-        return Ok(reply);
-    }
+fn conflict(context: &mut Context<'_>, stored: &KeyRecord, offer: &Offer<'_>) -> Result<Outcome, ApplyError> {
+    let (escrow, retry) = (offer.escrow, offer.retry(context.by()));
+    // Only refusals are remembered of escrows.
+    retry.answered::<()>(context.state)?;
+    check_data_key(context, offer.escrow)?;
     let refusal = refuse(context, offer, stored, &describe_fields(&differences(stored, offer.escrow)))?;
-    record_conflict(context, offer.escrow, refusal)
-}
-
-fn record_conflict(
-    context: &mut Context<'_>,
-    escrow: &Escrow,
-    refusal: Refusal,
-) -> Result<Reply, ApplyError> {
-    let event = AuditEvent::EscrowConflict { key_id: escrow.key_id, machine: escrow.machine.clone() };
-    if !denials::record(context, event)? {
-        return Err(refusal.into());
+    let event = KeyEvent::EscrowConflict { key_id: escrow.key_id, machine: escrow.machine.clone() };
+    // Beyond the limit of denials, the conflict is not audited, and so need not be remembered.
+    if denials::record(context, event)? {
+        retry.remember(context, Remembered::Refused(refusal.clone()))?;
     }
-    requests::remember(context, Reply::Refused(refusal))
+    Err(refusal.into())
 }
 
 /// Lists the differing `fields` for a refusal. If there are none, a key package was sent for another name of the
@@ -406,7 +389,7 @@ fn store_as_disputed(
             let mut disputed = recent_keys_of(context.state, &escrow.machine)?;
             disputed.retain(|stored| stored.key.state == KeyState::Disputed);
             // Count only the caller's disputed keys, so that an impostor cannot use up the limit of the real device.
-            if let Some(device) = context.command.source.device() {
+            if let Some(device) = context.source.device() {
                 let access = access_of(context, &escrow.machine)?;
                 let sent_keys = access.device(device).map_or(&[][..], |device| &device.proved);
                 disputed.retain(|stored| sent_keys.contains(&stored.key.id));

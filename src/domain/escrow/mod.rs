@@ -34,8 +34,8 @@ use self::execute::execute;
 pub(crate) use self::execute::machine_is_full;
 use crate::callers::Operation;
 use crate::computers::names::{domain_by, speaks_for};
+use crate::context::requests::Retry;
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
 use crate::import_log::limit::ChangePermit;
 use crate::keys::{self, KeyRecord};
 
@@ -47,6 +47,8 @@ pub const DISPUTED_MAX: usize = 8;
 /// A key that is offered for storage: the escrow, and what is known about its origin.
 #[derive(Clone, Copy)]
 pub(crate) struct Offer<'a> {
+    /// The request, which for a row of an import is not that of its command.
+    pub request: RequestId,
     pub escrow: &'a Escrow,
     /// Active or pending.
     pub state: KeyState,
@@ -60,7 +62,30 @@ pub(crate) struct Offer<'a> {
     pub notes: RowNotes,
 }
 
+/// What has become of an escrow.
+pub(crate) enum Outcome {
+    /// The key is stored, now or since an earlier entry.
+    Stored(Escrowed),
+    /// Nothing has changed: the row may mean a rename, and comes again at the end of its import.
+    Deferred,
+}
+
 impl<'a> Offer<'a> {
+    fn retry(&self, by: &Identity) -> Retry {
+        let escrow = self.escrow;
+        Retry::new(self.request, by, |digest| {
+            digest
+                .number(if self.state == KeyState::Pending { 11 } else { 2 })
+                .optional_text(escrow.key_id_given.then_some(escrow.key_id))
+                .text(escrow.machine.as_str())
+                .text(escrow.volume.as_str())
+                .text(escrow.kind.as_str())
+                .bytes(&escrow.fingerprint.0)
+                .number(u64::from(escrow.sealed_package.is_some()))
+                .optional_text(escrow.user.as_ref())
+        })
+    }
+
     /// Whether the imported row names no computer, while `key` is stored under a real one. Such a row is no evidence
     /// that the key belongs to that computer.
     pub fn lacks_machine_for(&self, key: &KeyRecord) -> bool {
@@ -68,76 +93,14 @@ impl<'a> Offer<'a> {
     }
 
     /// An escrow by a device or from a command line.
-    pub fn direct(escrow: &'a Escrow, state: KeyState) -> Self {
-        Self { escrow, state, import: None, domain: "", made_at: None, notes: RowNotes::default() }
+    pub fn direct(request: RequestId, escrow: &'a Escrow, state: KeyState) -> Self {
+        Self { request, escrow, state, import: None, domain: "", made_at: None, notes: RowNotes::default() }
     }
 
     /// Whether the escrow comes from the computer that has the disk.
     pub fn is_of_device(&self, context: &Context<'_>) -> bool {
-        self.import.is_none()
-            && (context.by().role == Role::Agent || context.command.source.device().is_some())
+        self.import.is_none() && (context.by().role == Role::Agent || context.source.device().is_some())
     }
-}
-
-/// Stores a key.
-pub(crate) fn apply(context: &mut Context<'_>, offer: &Offer<'_>) -> Result<Reply, ApplyError> {
-    check(context, offer.escrow)?;
-    let mut offer = Offer { domain: domain_by(context.by(), offer.domain), ..*offer };
-    let mut allowances = Vec::new();
-    for key in disputes::overruled_by(context, &offer)? {
-        let description = format!("key {} gives way to one of {}", key.id, offer.escrow.machine);
-        allowances.push((ChangePermit::for_other(context, &key.machine, description)?, key));
-    }
-    // If a change must wait for approval, the row overrules nothing, and is stored as disputed like any other conflict.
-    offer.notes.overrules &= allowances.iter().all(|(allowance, _)| allowance.is_some());
-    let offer = &offer;
-    let case = classify(context, offer)?;
-    let reply = execute(context, offer, case);
-    // Count each changed key towards the importer's daily limit before looking at `reply`: a row may take a key out of
-    // use, and then be refused.
-    for (allowance, key) in allowances {
-        if keys::key(context.state, key.id)? != Some(key) {
-            allowance.map(|allowance| allowance.use_up(context)).transpose()?;
-        }
-    }
-    let reply = reply?;
-    if let Reply::Escrowed(escrowed) = &reply {
-        execute::note_sources(context, offer, escrowed)?;
-    }
-    Ok(reply)
-}
-
-/// Checks that the caller may escrow keys of this computer, and that the sizes are within bounds.
-fn check(context: &Context<'_>, escrow: &Escrow) -> Result<(), ApplyError> {
-    if !speaks_for(context.state, context.by(), Operation::Escrow, &escrow.machine)? {
-        let why = format!(
-            "{} may not escrow keys of computer {}. An agent can act only for the computer that it is \
-             enrolled as: check the computer's name",
-            context.by(),
-            escrow.machine
-        );
-        return Err(Refusal::Denied(why).into());
-    }
-    check_size("secret", &escrow.sealed)?;
-    if let Some(package) = &escrow.sealed_package {
-        check_size("package", package)?;
-    }
-    Ok(())
-}
-
-pub(crate) fn check_size(field: &str, sealed: &Sealed) -> Result<(), Invalid> {
-    let max = SECRET_MAX_BYTES + SEALED_OVERHEAD_MAX_BYTES;
-    if (1..=max).contains(&sealed.ciphertext.len()) {
-        return Ok(());
-    }
-    Err(Invalid::new(
-        field,
-        format!(
-            "The key is empty or too large ({} bytes when encrypted; the limit is {max}), so it was not stored. \
-         Check that you sent only the recovery key.",
-            sealed.ciphertext.len()
-        ),
-    ))
 }
 
 /// A recovery key to store.
@@ -206,4 +169,65 @@ pub struct Escrowed {
     pub position: LogPosition,
     /// Whether it was stored before this command.
     pub already_escrowed: bool,
+}
+
+/// Stores a key.
+pub(crate) fn apply(context: &mut Context<'_>, offer: &Offer<'_>) -> Result<Outcome, ApplyError> {
+    check(context, offer.escrow)?;
+    let mut offer = Offer { domain: domain_by(context.by(), offer.domain), ..*offer };
+    let mut allowances = Vec::new();
+    for key in disputes::overruled_by(context, &offer)? {
+        let description = format!("key {} gives way to one of {}", key.id, offer.escrow.machine);
+        allowances.push((ChangePermit::for_other(context, &key.machine, description)?, key));
+    }
+    // If a change must wait for approval, the row overrules nothing, and is stored as disputed like any other conflict.
+    offer.notes.overrules &= allowances.iter().all(|(allowance, _)| allowance.is_some());
+    let offer = &offer;
+    let case = classify(context, offer)?;
+    let outcome = execute(context, offer, case);
+    // Count each changed key towards the importer's daily limit before looking at `outcome`: a row may take a key out of
+    // use, and then be refused.
+    for (allowance, key) in allowances {
+        if keys::key(context.state, key.id)? != Some(key) {
+            allowance.map(|allowance| allowance.use_up(context)).transpose()?;
+        }
+    }
+    let outcome = outcome?;
+    if let Outcome::Stored(escrowed) = &outcome {
+        execute::note_sources(context, offer, escrowed)?;
+    }
+    Ok(outcome)
+}
+
+/// Checks that the caller may escrow keys of this computer, and that the sizes are within bounds.
+fn check(context: &Context<'_>, escrow: &Escrow) -> Result<(), ApplyError> {
+    if !speaks_for(context.state, context.by(), Operation::Escrow, &escrow.machine)? {
+        let why = format!(
+            "{} may not escrow keys of computer {}. An agent can act only for the computer that it is \
+             enrolled as: check the computer's name",
+            context.by(),
+            escrow.machine
+        );
+        return Err(Refusal::Denied(why).into());
+    }
+    check_size("secret", &escrow.sealed)?;
+    if let Some(package) = &escrow.sealed_package {
+        check_size("package", package)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn check_size(field: &str, sealed: &Sealed) -> Result<(), Invalid> {
+    let max = SECRET_MAX_BYTES + SEALED_OVERHEAD_MAX_BYTES;
+    if (1..=max).contains(&sealed.ciphertext.len()) {
+        return Ok(());
+    }
+    Err(Invalid::new(
+        field,
+        format!(
+            "The key is empty or too large ({} bytes when encrypted; the limit is {max}), so it was not stored. \
+         Check that you sent only the recovery key.",
+            sealed.ciphertext.len()
+        ),
+    ))
 }

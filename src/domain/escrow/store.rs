@@ -5,18 +5,18 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::order::Order as _;
 use strongroom_values::secrets::SecretKind;
 
+use super::{Escrow, Escrowed, Offer, Outcome};
 use crate::computers::edit::{AccessEdit, edit_id};
+use crate::computers::keys::batch::BatchNotes;
 use crate::computers::keys::in_use;
 use crate::computers::users::{evidence, guard};
-use crate::computers::{MachineRecord, basics, life, self};
+use crate::computers::{self, MachineRecord, basics, life};
 use crate::context::Context;
-use crate::dispatch::Reply;
 use crate::filing::rotation::may_retire;
 use crate::filing::{capacity, copies};
 use crate::keys::rotation::{MachineKeyState, PENDING_PER_VOLUME_MAX, key_of};
-use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, self};
+use crate::keys::{self, KeyHistory, KeyOrigin, KeyRecord, MachineKey};
 use crate::state::{RowsExt as _, StateError, StateExt as _};
-use super::{Escrow, Escrowed, Offer};
 
 /// Writes a new key, and every row by which it is found.
 pub(super) fn write_new_key(
@@ -76,7 +76,7 @@ pub(super) fn already_escrowed(
     context: &mut Context<'_>,
     stored: &KeyRecord,
     offer: &Offer<'_>,
-) -> Result<Reply, StateError> {
+) -> Result<Outcome, StateError> {
     note_origin(context, stored.id, offer)?;
     let machine = context.state.required(&stored.machine.row_key())?;
     let mut edit = AccessEdit::of(context, &stored.machine, Some(&machine))?;
@@ -84,7 +84,7 @@ pub(super) fn already_escrowed(
         edit.note_resent_key(context, &machine, (stored, &offer.escrow.volume))?;
     }
     note_machine(context, Some(machine), stored, (offer, false), edit)?;
-    Ok(Reply::Escrowed(escrowed(stored, true)))
+    Ok(Outcome::Stored(escrowed(stored, true)))
 }
 
 pub(super) fn escrowed(key: &KeyRecord, already_escrowed: bool) -> Escrowed {
@@ -126,7 +126,7 @@ pub(super) fn retire_derived_ids(
             context.state.put(&KeyHistory { disclosed_at: history.disclosed_at, ..KeyHistory::none(key.id) });
         }
         context.state.put(&KeyHistory { retired_at: Some(context.at), replaced_by: Some(key.id), ..history });
-        context.batch.changed_keys.insert(old.id);
+        context.notes_mut::<BatchNotes>().changed_keys.insert(old.id);
         edit_id(context, &key.machine, |access| access.assignments.rotate(old.id, key.id, true))?;
         context.state.put(&KeyRecord { state: KeyState::Retired, ..old });
     }

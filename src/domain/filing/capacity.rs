@@ -16,7 +16,7 @@ use strongroom_values::order::Order as _;
 use strongroom_values::tally::DAY_MS;
 
 use crate::computers;
-use crate::computers::keys::batch;
+use crate::computers::keys::batch::{self, BatchNotes};
 use crate::context::Context;
 use crate::keys::rotation::{MachineKeyState, key_of};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
@@ -38,7 +38,7 @@ pub(crate) fn unarchived(context: &Context<'_>, id: &MachineId) -> Result<Vec<Ma
 /// If a computer has many keys, a command counts them once, and again only when it has used up the free slots. The
 /// count stays right only if the command reserves a slot here for every key that it adds.
 pub(crate) fn reserve_slot(context: &mut Context<'_>, id: &MachineId) -> Result<bool, StateError> {
-    let free = match context.batch.free_slots.remove(id) {
+    let free = match context.notes_mut::<BatchNotes>().free_slots.remove(id) {
         Some(free) => free,
         None => {
             let mut keys = unarchived(context, id)?;
@@ -53,7 +53,7 @@ pub(crate) fn reserve_slot(context: &mut Context<'_>, id: &MachineId) -> Result<
     // After the last slot, the count is dropped, so that the next key triggers archiving. A count of zero means that
     // archiving has freed no slot.
     if free != 1 {
-        context.batch.free_slots.insert(id.clone(), free.saturating_sub(1));
+        context.notes_mut::<BatchNotes>().free_slots.insert(id.clone(), free.saturating_sub(1));
     }
     Ok(free > 0)
 }
@@ -72,7 +72,7 @@ pub(crate) fn archive_if_due(
     let access = computers::access(context.state, &id)?;
     // An unverified device gets half of the daily limit, so that an impostor leaves some for the real device.
     let is_authoritative =
-        access.as_ref().is_none_or(|access| access.is_authoritative(context.command.source.device()));
+        access.as_ref().is_none_or(|access| access.is_authoritative(context.source.device()));
     let daily_limit = if is_authoritative { ARCHIVED_PER_DAY_MAX } else { ARCHIVED_PER_DAY_MAX / 2 };
     let states: Result<Vec<MachineKeyState>, _> =
         keys.iter().map(|row| key_of(context.state, row.key_id)).collect();

@@ -5,11 +5,12 @@ use strongroom_values::ids::{KeyId, MachineId, Role};
 
 use crate::computers::{source_ids_of, stated_ids_of};
 use crate::context::Context;
+use crate::import_log;
 use crate::keys::past::{Joined, KeyPast};
 use crate::keys::sources::{KeyClaim, KeySources, UNRECORDED};
-use crate::keys::{KeyOrigin, KeyRecord, self};
+use crate::keys::{self, KeyOrigin, KeyRecord};
 use crate::state::keyed::KeyedRow as _;
-use crate::state::{Row as _, Rows, StateExt as _};
+use crate::state::{Rows, StateExt as _};
 
 /// Whether `key` was matched to its computer by a source id that `machine` does not have.
 pub(crate) fn lacks_id_of(rows: &dyn Rows, machine: &MachineId, key: KeyId) -> Result<bool, StateError> {
@@ -31,7 +32,7 @@ pub(crate) fn note_moved(context: &mut Context<'_>, key: &KeyRecord) -> Result<(
 /// Records the current computer and volume of a key without claims, so that an undo can move it back there.
 pub(crate) fn keep_first_place(context: &mut Context<'_>, key: &KeyRecord) -> Result<(), StateError> {
     let sources = KeySources::read(context.state, key.id)?;
-    if context.import.is_some() && sources.claims.is_empty() && sources.withdrawal.is_none() {
+    if import_log::current(context).is_some() && sources.claims.is_empty() && sources.withdrawal.is_none() {
         context.state.put(&KeySources { claims: vec![lasting_claim(context, key)?], ..sources });
     }
     Ok(())

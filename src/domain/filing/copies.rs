@@ -7,13 +7,13 @@ use strongroom_values::ids::{KeyId, MachineId, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::Fingerprint;
 
+use super::capacity;
 use crate::computers::MachineRecord;
 use crate::computers::keys::shared::{COMPARED_MAX, update_shared_marks};
 use crate::context::Context;
 use crate::keys::sources::{COPIES_MAX, SecretRecord};
-use crate::keys::{KeyHistory, KeyRecord, MachineKey, self};
+use crate::keys::{self, KeyHistory, KeyRecord, MachineKey};
 use crate::state::{RowsExt as _, StateError, StateExt as _};
-use super::capacity;
 
 /// The unarchived keys of `machine` that have this fingerprint, in the order of their ids.
 pub(crate) fn unarchived_on(

@@ -9,6 +9,7 @@ use crate::computers::edit::edit_id;
 use crate::computers::keys::in_use::{self, awaits_move};
 use crate::computers::{Computer, access_of};
 use crate::context::Context;
+use crate::import_log;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::{Rows, StateError};
@@ -60,7 +61,7 @@ pub(crate) fn note_moved(
     old: &KeyRecord,
     new: &KeyRecord,
 ) -> Result<(), StateError> {
-    if context.import.is_none() || is_home(context.state, new.id, &new.machine)? {
+    if import_log::current(context).is_none() || is_home(context.state, new.id, &new.machine)? {
         release(context, &new.machine, new.id)?;
         return settle(context, new);
     }

@@ -1,18 +1,21 @@
-//! The commands that store keys, move them, or change their state.
+//! Changes to a stored key: the computer that it is filed under, its state, and its rotation. None of them deletes a
+//! secret.
 //!
-//! | module | contents |
+//! | file | contents |
 //! |---|---|
-//! | [`escrow`](crate::escrow), [`escrow_many`](crate::imports::key_rows) | store one key, or the keys of an import, and resolve conflicts with stored keys |
-//! | [`rotation`] | confirms a key, and retires the keys that it replaces |
-//! | [`refile`] | moves a key, or changes its state |
-//! | [`reseal`](crate::cluster::reseal) | seals stored keys under a new data key |
-//! | [`capacity`] | archives old keys, so that the next one fits |
-//! | [`copies`] | keys that have the same secret |
-//! | [`batch`](crate::computers::keys::batch) | work that a command does once for each computer |
+//! | `rotation` | confirms a key, and retires the keys that it replaces |
+//! | `refile` | moves a key, or changes its state |
+//! | `copies` | the keys that have the same secret, all of which a reveal discloses |
+//! | `capacity` | archives old keys, so that the next one fits |
+//! | `claims` | why a key is filed where it is |
+//! | `misfiled` | keys that may be under the wrong computer |
 
 pub(crate) mod capacity;
 pub(crate) mod claims;
 pub(crate) mod copies;
+mod events;
 pub(crate) mod misfiled;
 pub mod refile;
 pub mod rotation;
+
+pub use self::events::KeyEvent;

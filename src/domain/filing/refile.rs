@@ -8,11 +8,13 @@ use strongroom_values::refusal::Refusal;
 use super::{capacity, claims, copies, misfiled};
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::computers::edit::edit_id;
-use crate::computers::keys::batch::keys_changed;
+use crate::computers::keys::batch::{BatchNotes, keys_changed};
 use crate::computers::keys::{in_use, shared};
 use crate::computers::need::keep;
 use crate::computers::{self, basics};
 use crate::context::{ApplyError, Context};
+use crate::filing::KeyEvent;
+use crate::import_log;
 use crate::keys::past::KeyPast;
 use crate::keys::sealer::{KeyPlace, Sealing};
 use crate::keys::sources::{KeySources, Withdrawal};
@@ -20,11 +22,12 @@ use crate::keys::{self, FIND_ROWS_MAX, KeyHistory, KeyOrigin, KeyRecord, Machine
 use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// Most rivals that are linked to one id. A *rival* is a key that was sent with this id, but is stored under another.
 /// Further rivals can still be found through their computers.
 const RIVALS_MAX: usize = 32;
+/// Most keys that one command moves, and most machines or keys that one step of a correction names.
+pub const REFILED_PER_ENTRY_MAX: usize = 64;
 
 /// Returns the keys of `moves`, sealed for their new places. This may fail as [unfinished](ApplyError::Unfinished), so
 /// call it before the first write that depends on the moves.
@@ -102,7 +105,7 @@ pub(crate) fn free_id(
 
 /// Moves a key and updates the records that refer to it. The move is audited unless only the volume changes.
 fn move_key(context: &mut Context<'_>, old: &KeyRecord, new: &KeyRecord) -> Result<(), StateError> {
-    let (is_same_machine, by) = (old.machine == new.machine, (context.at, context.import));
+    let (is_same_machine, by) = (old.machine == new.machine, (context.at, import_log::current(context)));
     if !is_same_machine {
         keep::keep_with_key(context, old, true)?;
     }
@@ -110,15 +113,15 @@ fn move_key(context: &mut Context<'_>, old: &KeyRecord, new: &KeyRecord) -> Resu
         if is_same_machine { access.rename_key(old.id, new.id) } else { access.note_key_gone(old.id, by) }
     })?;
     store(context, old, new)?;
-    context.batch.changed_keys.extend([old.id, new.id]);
+    context.notes_mut::<BatchNotes>().changed_keys.extend([old.id, new.id]);
     if !is_same_machine {
         misfiled::note_moved(context, old, new)?;
         claims::note_moved(context, new)?;
     } else if old.id == new.id {
         return Ok(());
     }
-    let (key_id, machine, import) = (new.id, new.machine.clone(), context.import);
-    context.audit(AuditEvent::KeyMoved {
+    let (key_id, machine, import) = (new.id, new.machine.clone(), import_log::current(context));
+    context.audit(KeyEvent::KeyMoved {
         key_id,
         machine,
         from_key_id: old.id,
@@ -169,7 +172,7 @@ pub(crate) fn detach_from_machine(context: &mut Context<'_>, key: &KeyRecord) ->
     let index_key = MachineKey::row_key(&key.machine, key.id);
     if context.state.row::<MachineKey>(&index_key)?.is_some() {
         context.state.delete::<MachineKey>(&index_key);
-        context.batch.free_slots.remove(&key.machine);
+        context.notes_mut::<BatchNotes>().free_slots.remove(&key.machine);
         return Ok(false);
     }
     // A merge and a purge take the keys in the order of these rows, so the first page is short.
@@ -218,7 +221,7 @@ fn change_id(context: &mut Context<'_>, old: &KeyRecord, key_id: KeyId) -> Resul
 
 /// Deletes the rows under a key id.
 pub(crate) fn delete_rows(context: &mut Context<'_>, id: KeyId) {
-    context.batch.changed_keys.insert(id);
+    context.notes_mut::<BatchNotes>().changed_keys.insert(id);
     let row = id.row_key();
     context.state.delete::<KeyRecord>(&row);
     context.state.delete::<KeyHistory>(&row);
@@ -289,12 +292,9 @@ pub(crate) fn change_state(
         context.state.put(&KeyHistory { disclosed_at: Some(context.at), ..history });
     }
     context.state.put(&KeyRecord { state, ..key.clone() });
-    context.batch.changed_keys.insert(key_id);
-    let (machine, reason, import) = (key.machine.clone(), reason.to_owned(), context.import);
-    context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import });
+    context.notes_mut::<BatchNotes>().changed_keys.insert(key_id);
+    let (machine, reason, import) = (key.machine.clone(), reason.to_owned(), import_log::current(context));
+    context.audit(KeyEvent::KeyStateChanged { key_id, machine, state, reason, import });
     keys_changed(context, &key.machine)?;
     shared::update_shared_marks(context, key.fingerprint)
 }
-
-/// Most keys that one command moves, and most machines or keys that one step of a correction names.
-pub const REFILED_PER_ENTRY_MAX: usize = 64;

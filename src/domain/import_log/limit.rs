@@ -10,15 +10,20 @@ use strongroom_values::ids::MachineId;
 use strongroom_values::tally::{DAY_MS, Slots};
 
 use super::ImportLog;
+use super::totals::ImportNotes;
 use crate::approvals::consent::ControlledAction;
 use crate::approvals::request::UserChange;
 use crate::approvals::{self, RequestedAction};
 use crate::callers::denial::Denial;
 use crate::context::{ApplyError, Context};
-use crate::corrections::Correction;
-use crate::dispatch::Action;
 use crate::state::keyed::KeyedRow;
 use crate::state::{StateError, Table};
+
+/// Under two-person control, on how many computers that already have users one person's imports may change the users
+/// per day. The same limit applies separately to other changes that keep a key from its users.
+pub const USER_CHANGES_PER_DAY: u64 = 100;
+/// The refusal for an imported person whose change awaits approval.
+pub const LINK_WAITS: &str = "this change of links waits for a second person";
 
 /// A permit to make one change. Consume it with [`ChangePermit::use_up`] when the change is made.
 #[must_use]
@@ -42,7 +47,7 @@ impl ChangePermit {
     pub fn is_granted(context: &Context<'_>, machine: &MachineId, what: String) -> Result<bool, StateError> {
         let change = other_change(what);
         Ok(approvals::is_on(context.state)?
-            && ControlledAction::of(context, RequestedAction::ImportUsers, Some(machine))?
+            && ControlledAction::of(context, RequestedAction::ImportUsers, Some(machine))
                 .with_users(&change)
                 .granted(context)?)
     }
@@ -61,7 +66,7 @@ impl ChangePermit {
         }
         // An undo is approved as a whole, so its request lists no computers.
         let listed = (deed == RequestedAction::ImportUsers).then_some(machine);
-        let action = ControlledAction::of(context, deed, listed)?.with_users(change);
+        let action = ControlledAction::of(context, deed, listed).with_users(change);
         // The approval is not consumed but lasts until its request expires, because several rows may affect one
         // computer.
         if action.granted(context)? {
@@ -71,10 +76,11 @@ impl ChangePermit {
         if remaining_today(context, &counter)? >= needed {
             return Ok(Some(Self { counter: Some(counter) }));
         }
-        context.imported.waits = Some(match action.ask(context) {
+        let denial = match action.ask(context) {
             Ok(denial) | Err(ApplyError::Denied(denial)) => denial,
             Err(other) => other.into_refusal().map(|_| Denial::QueueFull)?,
-        });
+        };
+        context.notes_mut::<ImportNotes>().waits = Some(denial);
         Ok(None)
     }
 
@@ -88,6 +94,18 @@ impl ChangePermit {
         }
         Ok(())
     }
+}
+
+/// Counts one person's imported changes towards [`USER_CHANGES_PER_DAY`]. Each of the two kinds has its own row.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UserChanges {
+    /// One count for each change.
+    pub slots: Slots,
+}
+
+impl KeyedRow for UserChanges {
+    const TABLE: Table = Table::UserChanges;
 }
 
 /// Requests a permit as [`ChangePermit::for_other`] does, and consumes it at once. Returns whether the change is allowed.
@@ -113,7 +131,7 @@ pub(crate) fn guard_undo(context: &mut Context<'_>, log: &ImportLog) -> Result<(
     if fits || !approvals::is_on(context.state)? {
         return Ok(());
     }
-    let action = ControlledAction::of(context, RequestedAction::UndoImport { import: log.id }, None)?;
+    let action = ControlledAction::of(context, RequestedAction::UndoImport { import: log.id }, None);
     if action.granted(context)? { Ok(()) } else { Err(action.ask(context)?.into()) }
 }
 
@@ -123,9 +141,9 @@ pub(crate) fn other_change(what: String) -> UserChange {
 }
 
 pub(crate) fn deed_of(context: &Context<'_>) -> RequestedAction {
-    match &context.command.action {
-        Action::Correct(Correction::UndoImport { import, .. }) => {
-            RequestedAction::UndoImport { import: *import }
+    match context.notes() {
+        Some(&ImportNotes { import: Some(import), is_undo: true, .. }) => {
+            RequestedAction::UndoImport { import }
         }
         _ => RequestedAction::ImportUsers,
     }
@@ -140,23 +158,4 @@ fn counter_key(context: &Context<'_>, is_of_users: bool) -> Vec<u8> {
 fn remaining_today(context: &Context<'_>, counter: &[u8]) -> Result<u64, StateError> {
     let changes = UserChanges::read(context.state, counter)?.unwrap_or_default();
     Ok(USER_CHANGES_PER_DAY.saturating_sub(changes.slots.within(DAY_MS, context.at)))
-}
-
-/// Under two-person control, on how many computers that already have users one person's imports may change the users
-/// per day. The same limit applies separately to other changes that keep a key from its users.
-pub const USER_CHANGES_PER_DAY: u64 = 100;
-
-/// The refusal for an imported person whose change awaits approval.
-pub const LINK_WAITS: &str = "this change of links waits for a second person";
-
-/// Counts one person's imported changes towards [`USER_CHANGES_PER_DAY`]. Each of the two kinds has its own row.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct UserChanges {
-    /// One count for each change.
-    pub slots: Slots,
-}
-
-impl KeyedRow for UserChanges {
-    const TABLE: Table = Table::UserChanges;
 }

@@ -9,9 +9,9 @@ use strongroom_values::ids::{MachineId, RequestId};
 use crate::approvals::Listed;
 use crate::callers::denial::Denial;
 use crate::context::Context;
+use crate::import_log::ImportEvent;
 use crate::state::keyed::KeyedRow;
-use crate::state::{Rows, StateExt as _, Table};
-use crate::trail::AuditEvent;
+use crate::state::{Rows, Table};
 
 /// What all runs of one import have changed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,26 +43,20 @@ impl ImportChanges {
     }
 }
 
-/// The computers that one command of an import has added or retired.
-#[derive(Default)]
-pub(crate) struct ChangedMachines {
-    pub added: BTreeSet<MachineId>,
-    pub namesakes: u64,
-    pub retired: u64,
-}
-
 /// Adds the changes of this command to those of its import.
 pub(crate) fn count(context: &mut Context<'_>) -> Result<(), StateError> {
-    let Some(import) = context.import else { return Ok(()) };
-    let (machines, users) = (&context.imported.machines, &context.imported.changed);
-    let is_unchanged = machines.added.is_empty() && machines.retired == 0 && users.is_empty();
+    let Some(notes @ ImportNotes { import: Some(import), changed: users, .. }) = context.notes() else {
+        return Ok(());
+    };
+    let import = *import;
+    let is_unchanged = notes.added.is_empty() && notes.retired == 0 && users.is_empty();
     if is_unchanged {
         return Ok(());
     }
     let mut totals = ImportChanges::of(context.state, import)?;
-    totals.machines_added += machines.added.iter().filter(|id| !id.is_stand_in()).count() as u64;
-    totals.namesakes_added += machines.namesakes;
-    totals.machines_retired += machines.retired;
+    totals.machines_added += notes.added.iter().filter(|id| !id.is_stand_in()).count() as u64;
+    totals.namesakes_added += notes.namesakes;
+    totals.machines_retired += notes.retired;
     for Listed { users, .. } in users {
         totals.assignments_added += users.added.len() as u64;
         totals.assignments_ended += users.ended.len() as u64;
@@ -71,19 +65,34 @@ pub(crate) fn count(context: &mut Context<'_>) -> Result<(), StateError> {
     Ok(())
 }
 
-/// The changes that the imported rows of one command have made to users and their computers.
+/// What one command of an import has done so far.
 #[derive(Default)]
-pub(crate) struct ImportedUsers {
-    pub machines: ChangedMachines,
+pub(crate) struct ImportNotes {
+    /// The import that the command is part of, or undoes.
+    pub import: Option<RequestId>,
+    pub is_undo: bool,
+    /// The new computers.
+    pub added: BTreeSet<MachineId>,
+    /// How many of them have the name of another.
+    pub namesakes: u64,
+    pub retired: u64,
+    /// The changes to the users of computers.
     pub changed: Vec<Listed>,
     /// The denial that tells the importer which request lists the skipped changes.
     pub waits: Option<Denial>,
 }
 
+/// Counts and audits what the command has imported. Returns [`ImportNotes::waits`].
+pub(crate) fn finish(context: &mut Context<'_>) -> Result<Option<Denial>, StateError> {
+    count(context)?;
+    let ImportNotes { import, changed, waits, .. } = context.take_notes();
+    audit(context, import, changed);
+    Ok(waits)
+}
+
 /// Audits the user changes of this command. They are split over several records if one line would be too long for an
 /// audit export.
-pub(crate) fn audit(context: &mut Context<'_>) {
-    let mut rest = std::mem::take(&mut context.imported.changed);
+fn audit(context: &mut Context<'_>, import: Option<RequestId>, mut rest: Vec<Listed>) {
     while !rest.is_empty() {
         let mut bytes = 0;
         let fitting = rest.iter().take_while(|entry| {
@@ -93,6 +102,6 @@ pub(crate) fn audit(context: &mut Context<'_>) {
         // A single entry needs no measuring.
         let count = if rest.len() == 1 { 1 } else { fitting.count().max(1) };
         let machines = rest.drain(..count).collect();
-        context.audit(AuditEvent::UsersImported { import: context.import, machines });
+        context.audit(ImportEvent::UsersImported { import, machines });
     }
 }

@@ -16,14 +16,13 @@ use crate::computers::need::names::Naming;
 use crate::computers::users::evidence;
 use crate::computers::{self, Computer, MACHINES_PER_ENTRY_MAX, basics, need, past};
 use crate::context::{ApplyError, Context, check_count};
-use crate::dispatch::Reply;
 use crate::import_log::{self, ImportOutcome};
 use crate::state::StateError;
 
 pub(crate) fn apply(
     context: &mut Context<'_>,
     machines: &[(ImportedMachine, RowNotes)],
-) -> Result<Reply, ApplyError> {
+) -> Result<Vec<ImportOutcome>, ApplyError> {
     context.check_role(Operation::EscrowMany, "import keys and machines")?;
     check_count("machines", machines.len(), MACHINES_PER_ENTRY_MAX)?;
     import_log::begin(context)?;
@@ -36,7 +35,7 @@ pub(crate) fn apply(
         0,
         outcomes.iter().filter(|outcome| **outcome == ImportOutcome::Noted).count(),
     )?;
-    Ok(Reply::MachinesImported(outcomes))
+    Ok(outcomes)
 }
 
 /// Stores one row of an import. Only a preview has a `key`, which is as for [`crate::computers::users::evidence::apply_row`].

@@ -12,109 +12,15 @@ use strongroom_values::refusal::Refusal;
 use strongroom_values::sealed;
 
 use crate::callers::Operation;
-use crate::computers::keys::batch;
+use crate::computers::keys::batch::{self, BatchNotes};
 use crate::context::{ApplyError, Context, check_count};
-use crate::dispatch::{Action, Command, Reply};
-use crate::escrow::{self, Escrow, Escrowed, Offer};
+use crate::escrow::{self, Escrow, Escrowed, Offer, Outcome};
 use crate::import_log;
-use crate::keys::ESCROWS_PER_ENTRY_MAX_BYTES;
+use crate::keys::SEALED_PER_ENTRY_MAX_BYTES;
 use crate::state::StateError;
 
 /// Most escrows in one command. More would gain little, and later commands have to wait for all of them.
 pub const ESCROWS_PER_ENTRY_MAX: usize = 256;
-
-pub(crate) fn apply(
-    context: &mut Context<'_>,
-    keys: &[(ImportedKey, RowNotes)],
-) -> Result<Reply, ApplyError> {
-    check(context, keys)?;
-    import_log::begin(context)?;
-    let answers: Vec<EscrowAnswer> = batch::run(context, |context| {
-        let apply = |(key, notes): &(ImportedKey, RowNotes)| {
-            let answer = apply_one(context, key, *notes)?;
-            let kept =
-                if let EscrowAnswer::Escrowed(kept) = &answer { kept.key_id } else { key.escrow.key_id };
-            context.batch.changed_keys.insert(kept);
-            Ok(answer)
-        };
-        keys.iter().map(apply).collect::<Result<_, StateError>>()
-    })?;
-    let is_new =
-        |answer: &&EscrowAnswer| matches!(answer, EscrowAnswer::Escrowed(key) if !key.already_escrowed);
-    import_log::count(context, answers.iter().filter(is_new).count(), 0)?;
-    Ok(Reply::EscrowedMany(answers))
-}
-
-fn check(context: &Context<'_>, keys: &[(ImportedKey, RowNotes)]) -> Result<(), ApplyError> {
-    context.check_role(Operation::EscrowMany, "import keys and machines")?;
-    check_count("escrows", keys.len(), ESCROWS_PER_ENTRY_MAX)?;
-    let bytes: usize = keys
-        .iter()
-        .map(|(key, _)| sealed::sealed_bytes(&key.escrow.sealed, &key.escrow.sealed_package))
-        .sum();
-    if bytes > ESCROWS_PER_ENTRY_MAX_BYTES {
-        let expected = format!(
-            "The keys are too large for one request ({bytes} bytes when encrypted; the limit is \
-             {ESCROWS_PER_ENTRY_MAX_BYTES}). Send fewer keys at once."
-        );
-        return Err(Invalid::new("escrows", expected).into());
-    }
-    Ok(())
-}
-
-/// Applies one escrow as if it had come in a command of its own.
-fn apply_one(
-    context: &mut Context<'_>,
-    &ImportedKey { request, ref escrow, ref domain, made_at }: &ImportedKey,
-    notes: RowNotes,
-) -> Result<EscrowAnswer, StateError> {
-    let offer = Offer {
-        escrow,
-        state: KeyState::Active,
-        import: Some(context.command.request),
-        domain,
-        made_at,
-        notes,
-    };
-    let command = Command {
-        request,
-        at: context.at,
-        by: context.command.by.clone(),
-        source: context.command.source.clone(),
-        action: Action::Escrow(escrow.clone()),
-    };
-    let mut single = Context {
-        state: &mut *context.state,
-        command: &command,
-        position: context.position,
-        at: context.at,
-        heads: context.heads.clone(),
-        heads_before: context.heads_before.clone(),
-        sealer: context.sealer,
-        import: context.import,
-        batch: std::mem::take(&mut context.batch),
-        decided: std::mem::take(&mut context.decided),
-        imported: std::mem::take(&mut context.imported),
-    };
-    let reply = escrow::apply(&mut single, &offer);
-    (context.heads, context.batch, context.decided) = (single.heads, single.batch, single.decided);
-    context.imported = single.imported;
-    if matches!(reply, Err(ApplyError::Unfinished)) {
-        return Ok(EscrowAnswer::Unfinished);
-    }
-    Ok(match reply.or_else(ApplyError::into_reply)? {
-        Reply::Escrowed(escrowed) => EscrowAnswer::Escrowed(escrowed),
-        Reply::OldDataKey { current } => EscrowAnswer::OldDataKey { current },
-        Reply::Refused(refusal) => EscrowAnswer::Refused(refusal),
-        Reply::Unfinished => EscrowAnswer::Deferred,
-        // The request id was used for something else.
-        _ => EscrowAnswer::Refused(Refusal::Conflict(format!(
-            "the request ID {} was already used for a different request. Use a new ID (or idempotency key) \
-             for each new request",
-            request
-        ))),
-    })
-}
 
 /// One of many recovery keys from another system.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,17 +38,73 @@ pub struct ImportedKey {
 /// The outcome for one of many escrows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EscrowAnswer {
-    /// As [`Reply::Escrowed`].
+    /// The key is stored, now or since an earlier entry.
     Escrowed(Escrowed),
-    /// As [`Reply::OldDataKey`]: the caller seals this one again.
+    /// The secret is not sealed as it must be: the caller seals this one again.
     OldDataKey {
         /// The current version of the data key.
         current: u32,
     },
-    /// As [`Reply::Refused`]. The other escrows are not affected.
+    /// Refused. The other escrows are not affected.
     Refused(Refusal),
-    /// As [`Reply::Unfinished`]: the caller sends this one again.
+    /// No more keys can move in this entry: the caller sends this one again.
     Unfinished,
     /// Nothing was changed: the row may mean a rename, and comes again at the end of its import.
     Deferred,
+}
+
+pub(crate) fn apply(
+    context: &mut Context<'_>,
+    keys: &[(ImportedKey, RowNotes)],
+) -> Result<Vec<EscrowAnswer>, ApplyError> {
+    check(context, keys)?;
+    import_log::begin(context)?;
+    let answers: Vec<EscrowAnswer> = batch::run(context, |context| {
+        let apply = |(key, notes): &(ImportedKey, RowNotes)| {
+            let answer = apply_one(context, key, *notes)?;
+            let kept =
+                if let EscrowAnswer::Escrowed(kept) = &answer { kept.key_id } else { key.escrow.key_id };
+            context.notes_mut::<BatchNotes>().changed_keys.insert(kept);
+            Ok(answer)
+        };
+        keys.iter().map(apply).collect::<Result<_, StateError>>()
+    })?;
+    let is_new =
+        |answer: &&EscrowAnswer| matches!(answer, EscrowAnswer::Escrowed(key) if !key.already_escrowed);
+    import_log::count(context, answers.iter().filter(is_new).count(), 0)?;
+    Ok(answers)
+}
+
+fn check(context: &Context<'_>, keys: &[(ImportedKey, RowNotes)]) -> Result<(), ApplyError> {
+    context.check_role(Operation::EscrowMany, "import keys and machines")?;
+    check_count("escrows", keys.len(), ESCROWS_PER_ENTRY_MAX)?;
+    let bytes: usize = keys
+        .iter()
+        .map(|(key, _)| sealed::sealed_bytes(&key.escrow.sealed, &key.escrow.sealed_package))
+        .sum();
+    if bytes > SEALED_PER_ENTRY_MAX_BYTES {
+        let expected = format!(
+            "The keys are too large for one request ({bytes} bytes when encrypted; the limit is \
+             {SEALED_PER_ENTRY_MAX_BYTES}). Send fewer keys at once."
+        );
+        return Err(Invalid::new("escrows", expected).into());
+    }
+    Ok(())
+}
+
+/// Applies one escrow as if it had come in a command of its own.
+fn apply_one(
+    context: &mut Context<'_>,
+    &ImportedKey { request, ref escrow, ref domain, made_at }: &ImportedKey,
+    notes: RowNotes,
+) -> Result<EscrowAnswer, StateError> {
+    let import = Some(context.request);
+    let offer = Offer { request, escrow, state: KeyState::Active, import, domain, made_at, notes };
+    Ok(match escrow::apply(context, &offer) {
+        Ok(Outcome::Stored(escrowed)) => EscrowAnswer::Escrowed(escrowed),
+        Ok(Outcome::Deferred) => EscrowAnswer::Deferred,
+        Err(ApplyError::Unfinished) => EscrowAnswer::Unfinished,
+        Err(ApplyError::OldDataKey { current }) => EscrowAnswer::OldDataKey { current },
+        Err(error) => EscrowAnswer::Refused(error.into_refusal()?),
+    })
 }

@@ -1,12 +1,12 @@
-//! Which computer a row of an import belongs to. A name alone is not enough, because computers are renamed and names
-//! are reused. These modules read the state, and write nothing.
+//! Keys and computers from other systems. [`import_log`](crate::import_log) has the record of each import.
 //!
-//! | module | contents |
+//! | file | contents |
 //! |---|---|
-//! | `labels` | matches a row by its name and serial number |
+//! | `key_rows`, `computer_rows` | store the rows of an import |
 //! | `sources` | matches a row by the ID that Entra, Fleet or Jamf has for the computer |
-//! | `split_records` | finds two records that are probably one renamed computer |
 //! | `stated_users` | whether the users in a row are left out before it is committed |
+//! | `preview` | applies rows to a copy of the state, for a dry run |
+//! | `undo` | takes an import back |
 
 pub(crate) mod computer_rows;
 pub mod key_rows;

@@ -9,13 +9,16 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
 
+use super::computer_rows;
 use crate::computers::Computer;
 use crate::computers::names::labels::MachineLabel;
 use crate::computers::names::resolve;
-use crate::context::Context;
+use crate::context::{ApplyError, Context};
 use crate::escrow::Escrow;
+use crate::import_log::{self, totals};
 use crate::keys::rotation::{MachineKeyState, recent_keys_of};
-use crate::keys::{KeyOrigin, MachineKey, self};
+use crate::keys::{self, KeyOrigin, MachineKey};
+use crate::naming::labels;
 use crate::state::{Rows, StateError, StateExt as _};
 
 /// One row of an import preview: what the row says about its computer, without the secret of any key.
@@ -108,4 +111,20 @@ impl ForeseenKey {
         }
         Ok(fitting.into_iter().max().map(|(.., id)| id))
     }
+}
+
+/// Applies `rows` as a part of the caller's import, and counts what they change.
+pub(crate) fn apply(context: &mut Context<'_>, rows: Vec<ForeseenRow>) -> Result<(), ApplyError> {
+    import_log::begin(context)?;
+    let mut meant = BTreeMap::new();
+    for ForeseenRow { mut machine, label, notes, key } in rows {
+        let label = label.with_lost_zeros(context.state)?;
+        if !label.is_blank() {
+            labels::store(context, &label)?;
+            machine.machine = label.place(context.state)?.id();
+        }
+        let key = key.map(|key| key.store(context, &machine, &mut meant)).transpose()?.flatten();
+        computer_rows::note(context, &machine, notes, key)?;
+    }
+    Ok(totals::count(context)?)
 }

@@ -9,37 +9,36 @@ use strongroom_values::ids::{KeyId, MachineId, RequestId, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
+use super::sources::commands;
 use crate::audit::decisions::Subject;
 use crate::callers::Operation;
 use crate::computers::edit::{AccessEdit, edit_id};
 use crate::computers::keys::batch;
-use crate::computers::life::{RetiredBy, self};
+use crate::computers::life::{self, RetiredBy};
 use crate::computers::names::aliases;
 use crate::computers::users::guard::UsersBefore;
-use crate::computers::{access_of, basics, need, self};
+use crate::computers::{self, access_of, basics, need};
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
 use crate::filing::claims;
-use crate::filing::refile::{Verdict, self};
-use crate::import_log::ImportLog;
-use crate::import_log::limit::{ChangePermit, self};
+use crate::filing::refile::{self, Verdict};
+use crate::import_log::limit::{self, ChangePermit};
+use crate::import_log::totals::ImportNotes;
 use crate::import_log::undos::lost_undo;
+use crate::import_log::{ImportEvent, ImportLog};
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{KeyOrigin, KeyRecord, self};
+use crate::keys::{self, KeyOrigin, KeyRecord};
 use crate::policy;
-use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
-use super::sources::commands;
+use crate::ties::TieEvent;
 
 pub(crate) fn apply(
     context: &mut Context<'_>,
     import: RequestId,
     keys: &[KeyId],
     machines: &[MachineId],
-) -> Result<Reply, ApplyError> {
+) -> Result<(), ApplyError> {
     context.check_role(Operation::UndoImport, "undo imports")?;
     let Some(log) = context.state.row::<ImportLog>(&import.row_key())? else {
         return Err(Refusal::NotFound(format!(
@@ -50,16 +49,16 @@ pub(crate) fn apply(
     limit::guard_undo(context, &log)?;
 
     let began_at = log.began_at;
-    context.import = Some(import);
+    *context.notes_mut() = ImportNotes { import: Some(import), is_undo: true, ..ImportNotes::default() };
     if log.undone_at.is_none() {
         context.state.put(&ImportLog { undone_at: Some(context.at), ..log });
-        context.audit(AuditEvent::ImportUndone { import });
+        context.audit(ImportEvent::ImportUndone { import });
     }
     batch::run(context, |context| refile::for_each(keys, |id| undo_key(context, (import, began_at), *id)))?;
     refile::for_each(machines, |machine| undo_machine(context, import, machine))?;
     // Only the first batch is audited. Without this marker, a salvage would not notice that a restore lost later ones.
     Subject::Undo(import).decide(context.state, context.at);
-    Ok(Reply::Corrected)
+    Ok(())
 }
 
 /// Removes the claim of `import` on a key. The remaining claims decide where the key goes; without any, it is
@@ -283,7 +282,7 @@ fn undo_machine(context: &mut Context<'_>, import: RequestId, id: &MachineId) ->
     edit.access.object_keys.retain(|pair| pair.import != import);
     let after = users(&edit);
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
-        context.audit(AuditEvent::UsersRestored { machine: id.clone(), users: after, import });
+        context.audit(TieEvent::UsersRestored { machine: id.clone(), users: after, import });
     }
     // The record is orphaned if no import, user, check-in or valid key is left.
     let mut is_orphaned = edit.access.imports.0.is_empty()

@@ -1,14 +1,15 @@
 //! Escrowed keys. A [`KeyRecord`] has the sealed secret and its [state](KeyState). [`MachineKey`] and [`OlderKey`] list
 //! the keys of each machine.
 //!
-//! | module | contents |
+//! | file | contents |
 //! |---|---|
-//! | [`rotation`] | how a device replaces a key, and which keys of a machine are current |
-//! | [`sources`] | the imports that named a key, and the keys that share a secret |
-//! | [`sealer`] | how a rule seals a key for another id, machine or volume |
-//! | [`prefix`] | the first digits of a key id, as a recovery screen shows them |
-//! | [`lookup`] | reads the rows |
+//! | `rotation` | how a device replaces a key, and which keys of a machine are current |
+//! | `sources` | the imports that named a key, and the keys that share a secret |
+//! | `past` | the computers that a key has left |
+//! | `keyring`, `sealer` | the data keys, and how a rule seals a key for another id, machine or volume |
+//! | `prefix` | the first digits of a key id, as a recovery screen shows them |
 
+mod keyring;
 pub mod lookup;
 pub mod past;
 pub mod prefix;
@@ -22,11 +23,15 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
 
+pub use self::keyring::KeyringRecord;
 pub use self::lookup::{FIND_ROWS_MAX, history, key, keys_after, origin};
 use crate::state::rows::{joined, row, terminated};
 
 /// Most keys of one machine that an escrow reads. Beyond that, the oldest are [archived](OlderKey).
 pub const KEYS_PER_MACHINE_MAX: usize = 1_024;
+/// Most sealed bytes of one command: enough for the largest secret with its package, and a quarter of the
+/// largest command.
+pub const SEALED_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;
 
 /// An escrowed recovery key. Its secret never changes; its state, its place and the data key that seals it may.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,12 +148,6 @@ impl OlderKey {
     }
 }
 
-row!(MachineKey, MachineKey, |row| Self::row_key(&row.machine, row.key_id), of machine);
-row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number), of machine);
-row!(KeyHistory, KeyHistory, |history| history.key_id.row_key());
-row!(KeyOrigin, KeyOrigin, |origin| origin.key_id.row_key());
-row!(KeyRecord, Key, |key| key.id.row_key(), of machine);
-
 /// Whether the volume's name, such as `D:`, shows that it is not a system drive.
 pub fn is_data_drive(volume: &VolumeId) -> bool {
     let name = volume.folded();
@@ -159,6 +158,8 @@ pub(crate) fn is_in_use(key: &KeyRecord) -> bool {
     key.kind.opens_volume() && matches!(key.state, KeyState::Active | KeyState::Disclosed)
 }
 
-/// Most sealed bytes of one command: enough for the largest secret with its package, and a quarter of the
-/// largest command.
-pub const ESCROWS_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;
+row!(MachineKey, MachineKey, |row| Self::row_key(&row.machine, row.key_id), of machine);
+row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number), of machine);
+row!(KeyHistory, KeyHistory, |history| history.key_id.row_key());
+row!(KeyOrigin, KeyOrigin, |origin| origin.key_id.row_key());
+row!(KeyRecord, Key, |key| key.id.row_key(), of machine);

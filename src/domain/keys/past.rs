@@ -1,16 +1,18 @@
 //! The past of a key: which computers it has left, and what imports have shown about the computer that it
-//! belongs to. `access::approvals::need` explains how a key keeps requiring approval after a move.
+//! belongs to. `computers::need` explains how a key keeps requiring approval after a move.
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, MachineId, Timestamp};
 
-use crate::policy::approval_patterns::KEPT_PATTERNS_MAX;
 use crate::state::keyed::KeyedRow;
 use crate::state::{Rows, StateError, Table};
 
 /// Most former computers that are remembered for a key. The first ones stay, so that a series of moves cannot hide
 /// them.
 pub(crate) const FORMER_MACHINES_MAX: usize = 32;
+/// Most approval patterns that stay with one key, computer or name. One is enough to require approval, so further ones
+/// are dropped.
+pub(crate) const KEPT_PATTERNS_MAX: usize = 16;
 
 /// The past of a key that has moved, or was taken out of use.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,7 +20,6 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::order::Order as _;
 
 use super::{FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey, OlderKey, lookup};
-use crate::computers::MachineRecord;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most pending keys of one volume and kind. A device that never confirms leaves them behind. Beyond the
@@ -96,8 +95,8 @@ impl MachineKeyState {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails or a key is missing.
-pub fn keys_of(rows: &dyn Rows, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
-    let mut keys = recent_keys_of(rows, &machine.id)?;
+pub fn keys_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<MachineKeyState>, StateError> {
+    let mut keys = recent_keys_of(rows, machine)?;
     keys.retain(|known| !known.key.state.is_disputed_or_withdrawn());
     Ok(keys)
 }
@@ -115,9 +114,9 @@ pub fn recent_keys_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<Machin
 ///
 /// # Errors
 /// As [`keys_of`].
-pub fn all_keys_of(rows: &dyn Rows, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
-    let mut keys = recent_keys_of(rows, &machine.id)?;
-    keys.extend(archived_keys_of(rows, &machine.id, FIND_ROWS_MAX)?);
+pub fn all_keys_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<MachineKeyState>, StateError> {
+    let mut keys = recent_keys_of(rows, machine)?;
+    keys.extend(archived_keys_of(rows, machine, FIND_ROWS_MAX)?);
     keys.order_by_key(|known| known.key.id);
     Ok(keys)
 }

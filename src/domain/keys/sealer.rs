@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, MachineId, VolumeId};
 use strongroom_values::sealed::Sealed;
 
-use super::KeyRecord;
-use crate::cluster::KeyringRecord;
+use super::{KeyRecord, KeyringRecord};
 use crate::state::StateError;
 
 /// The place that a secret is sealed for.

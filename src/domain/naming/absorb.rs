@@ -6,7 +6,7 @@ use crate::computers::devices::{KnownDevice, remember_key};
 use crate::computers::row::FORMER_IDS_MAX;
 use crate::computers::usage::Usage;
 use crate::computers::{Computer, MachineAccess};
-use crate::policy::approval_patterns::KEPT_PATTERNS_MAX;
+use crate::keys::past::KEPT_PATTERNS_MAX;
 
 impl MachineAccess {
     /// Adds the contents of `other`, which is the same computer under another ID.

@@ -18,12 +18,12 @@ use crate::computers::row::FORMER_IDS_MAX;
 use crate::computers::scope::unit_awaits_undo;
 use crate::computers::{self, MACHINES_PER_ENTRY_MAX, basics, need, past};
 use crate::context::{ApplyError, Context, check_count};
-use crate::dispatch::Reply;
+use crate::import_log::totals::ImportNotes;
 use crate::import_log::{self, is_importer};
 use crate::policy;
 use crate::state::{Row, RowsExt as _, StateExt as _};
 
-pub(crate) fn apply(context: &mut Context<'_>, labels: &[MachineLabel]) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, labels: &[MachineLabel]) -> Result<(), ApplyError> {
     check_count("labels", labels.len(), MACHINES_PER_ENTRY_MAX)?;
     for label in labels {
         label.check()?;
@@ -41,7 +41,7 @@ pub(crate) fn apply(context: &mut Context<'_>, labels: &[MachineLabel]) -> Resul
         import_log::begin(context)?;
     }
     labels.iter().try_for_each(|label| store(context, label))?;
-    Ok(Reply::AccessChanged)
+    Ok(())
 }
 
 pub(crate) fn store(context: &mut Context<'_>, label: &MachineLabel) -> Result<(), ApplyError> {
@@ -56,7 +56,7 @@ pub(crate) fn store(context: &mut Context<'_>, label: &MachineLabel) -> Result<(
     let existing = computers::machine(context.state, &id)?;
     let mut edit = AccessEdit::of(context, &id, existing.as_ref())?;
     if existing.is_none() {
-        context.imported.machines.namesakes += u64::from(id != id_by_name);
+        context.notes_mut::<ImportNotes>().namesakes += u64::from(id != id_by_name);
         basics::note_domain(context, &id, if domain.is_empty() { label.machine.parts().1 } else { domain })?;
         basics::note_machine(context, None, &id)?;
     }
@@ -103,7 +103,7 @@ pub(crate) fn store(context: &mut Context<'_>, label: &MachineLabel) -> Result<(
         && (existing.is_none() || need::names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
         edit.access.move_to_unit(&label.unit, &*policy::in_force(context.state)?);
-        edit.access.usage.unit_import = context.import;
+        edit.access.usage.unit_import = import_log::current(context);
     }
     Ok(edit.finish(context)?)
 }

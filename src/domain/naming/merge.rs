@@ -7,6 +7,7 @@ use strongroom_values::typed::lower;
 
 use crate::approvals::{RequestedAction, endings};
 use crate::compliance::upload;
+use crate::computers::ComputerEvent;
 use crate::computers::devices::enrolled::has_no_device;
 use crate::computers::edit::{AccessEdit, edit_id, indexed_users};
 use crate::computers::exemption::Exemption;
@@ -20,18 +21,17 @@ use crate::computers::{self, Computer, MachineAccess, MachineRecord, UserMachine
 use crate::context::{ApplyError, Context};
 use crate::filing::misfiled;
 use crate::filing::refile::{self, REFILED_PER_ENTRY_MAX};
+use crate::keys::SEALED_PER_ENTRY_MAX_BYTES;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::KeySources;
 use crate::keys::{self, KeyRecord};
-use crate::salvage::keys::SALVAGED_PER_ENTRY_MAX_BYTES;
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// Renames `from`. The old name becomes free for another computer, unless a device has enrolled or checked in under it.
 pub(crate) fn rename(context: &mut Context<'_>, from: &MachineId, to: &MachineId) -> Result<(), ApplyError> {
     move_all(context, from, to, true, !has_no_device(context.state, from)?)?;
-    context.audit(AuditEvent::MachineRenamed { machine: to.clone(), name: from.clone() });
+    context.audit(ComputerEvent::MachineRenamed { machine: to.clone(), name: from.clone() });
     Ok(())
 }
 
@@ -56,7 +56,7 @@ fn join_as(
     keeps_name: bool,
 ) -> Result<(), ApplyError> {
     move_all(context, from, into, false, keeps_name)?;
-    context.audit(AuditEvent::MachinesJoined { machine: into.clone(), name: from.clone() });
+    context.audit(ComputerEvent::MachinesJoined { machine: into.clone(), name: from.clone() });
     Ok(())
 }
 
@@ -145,7 +145,7 @@ fn next_keys(context: &Context<'_>, machine: &MachineId) -> Result<Vec<KeyRecord
     let (mut keys, mut bytes) = (first_keys_of(context.state, machine, REFILED_PER_ENTRY_MAX)?, 0);
     keys.retain(|key| {
         bytes += sealed_bytes(&key.sealed, &key.sealed_package);
-        bytes <= SALVAGED_PER_ENTRY_MAX_BYTES
+        bytes <= SEALED_PER_ENTRY_MAX_BYTES
     });
     Ok(keys)
 }

@@ -13,19 +13,18 @@ use strongroom_values::ids::{Invalid, MachineId};
 
 use super::merge::join_rest;
 use crate::callers::Operation;
-use crate::cluster::KeyringRecord;
 use crate::cluster::reseal::{self, ResealedKey};
 use crate::computers::names::MachineName;
 use crate::computers::names::aliases::index_rows;
-use crate::computers::{self, MachineRecord};
+use crate::computers::{self, ComputerEvent, MachineRecord};
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
 use crate::filing::capacity;
-use crate::keys::{self, FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
+use crate::keys::{
+    self, FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyRecord, KeyringRecord, MachineKey, OlderKey,
+};
 use crate::state::features::ReviewRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// The maximum number of computers in one command.
 pub const REVIEWED_PER_ENTRY_MAX: usize = 256;
@@ -39,6 +38,17 @@ pub enum MachineMigration {
     Names,
     /// Merge it into this computer.
     Join(MachineId),
+}
+
+/// A machine to join with another, or whose names are missing in the index.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReviewedMachine {
+    /// The machine.
+    pub machine: MachineId,
+    /// The machine to join it with, if both are one under two names.
+    pub into: Option<MachineId>,
+    /// Some of its keys, sealed for that machine.
+    pub keys: Vec<ResealedKey>,
 }
 
 /// The migration that `machine` needs.
@@ -57,7 +67,7 @@ pub fn due(rows: &dyn Rows, machine: &MachineId) -> Result<MachineMigration, Sta
     Ok(MachineMigration::Nothing)
 }
 
-pub(crate) fn apply(context: &mut Context<'_>, machines: &[ReviewedMachine]) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, machines: &[ReviewedMachine]) -> Result<(), ApplyError> {
     context.check_role(Operation::Reseal, "review machines")?;
     if machines.len() > REVIEWED_PER_ENTRY_MAX {
         let expected = format!(
@@ -83,7 +93,7 @@ pub(crate) fn apply(context: &mut Context<'_>, machines: &[ReviewedMachine]) -> 
             _ => {}
         }
     }
-    Ok(Reply::Reviewed)
+    Ok(())
 }
 
 /// Moves `keys` of `machine` to `into`, and everything else once no key is left.
@@ -123,18 +133,7 @@ fn join(
     if left.is_empty() && left_older.is_empty() {
         let name = machine.id.clone();
         join_rest(context, machine, into, true)?;
-        context.audit(AuditEvent::MachinesJoined { machine: into.clone(), name });
+        context.audit(ComputerEvent::MachinesJoined { machine: into.clone(), name });
     }
     Ok(())
-}
-
-/// A machine to join with another, or whose names are missing in the index.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReviewedMachine {
-    /// The machine.
-    pub machine: MachineId,
-    /// The machine to join it with, if both are one under two names.
-    pub into: Option<MachineId>,
-    /// Some of its keys, sealed for that machine.
-    pub keys: Vec<ResealedKey>,
 }

@@ -6,12 +6,11 @@ use strongroom_values::refusal::Refusal;
 
 use super::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord, WHY_MAX_CHARS, check_receiver_name};
 use crate::callers::{Operation, roles};
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::context::{ApplyError, Context};
+use crate::notify::NotifyEvent;
 use crate::state::{Row as _, StateExt as _};
-use crate::trail::AuditEvent;
 
-pub(crate) fn apply(context: &mut Context<'_>, action: &NotifyAction) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, action: &NotifyAction) -> Result<(), ApplyError> {
     let role = context.by().role;
     match action {
         NotifyAction::Forget(name) => return forget(context, name),
@@ -23,7 +22,7 @@ pub(crate) fn apply(context: &mut Context<'_>, action: &NotifyAction) -> Result<
             advance(context, receiver, *to, given_up.as_ref())?
         }
     }
-    Ok(Reply::Noted)
+    Ok(())
 }
 
 fn register(context: &mut Context<'_>, name: &str) -> Result<(), ApplyError> {
@@ -69,18 +68,15 @@ fn advance(
     Ok(())
 }
 
-fn forget(context: &mut Context<'_>, name: &str) -> Result<Reply, ApplyError> {
+fn forget(context: &mut Context<'_>, name: &str) -> Result<(), ApplyError> {
     context.check_role(Operation::ManageReceivers, "remove notification channels")?;
     check_receiver_name(name)?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     let receiver = ReceiverRecord::read(context.state, name)?.ok_or_else(|| {
         Refusal::NotFound(format!(
             "the cluster has no notification channel named {name}. Check the name with `strongroom status`"
         ))
     })?;
     context.state.delete::<ReceiverRecord>(&receiver.key());
-    context.audit(AuditEvent::ReceiverForgotten { receiver: receiver.name, position: receiver.position });
-    requests::remember(context, Reply::Noted)
+    context.audit(NotifyEvent::ReceiverForgotten { receiver: receiver.name, position: receiver.position });
+    Ok(())
 }

@@ -4,10 +4,12 @@
 //! a new leader continues where the last one stopped.
 
 pub(crate) mod commands;
+mod events;
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Invalid, Timestamp};
 
+pub use self::events::NotifyEvent;
 use crate::state::rows::row;
 use crate::state::{Rows, RowsExt as _, StateError};
 

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Timestamp, UserName};
 use strongroom_values::refusal::Refusal;
 
-use crate::state::{Rows, StateError};
 use super::Person;
 use super::leavers::Disabled;
 use super::person::{NameSource, STATED_NAMES_MAX};
+use crate::state::{Rows, StateError};
 
 /// Most accounts in the mark of one person. A further account is recorded only once one of these is enabled.
 pub(crate) const ENDED_ACCOUNTS_MAX: usize = 8;

@@ -6,12 +6,6 @@
 //!
 //! Only sign-ins at the identity provider and imports link names. A device cannot, or it could declare that its own
 //! user is any other person.
-//!
-//! | module | contents |
-//! |---|---|
-//! | `accounts` | the accounts in an import, and how they disable and enable people |
-//! | `leavers` | people whose account is disabled or expired, and what that blocks |
-//! | `renames` | telling a renamed account from the correction of a wrong link |
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Invalid, PersonId, RequestId, Timestamp, UserName};

@@ -8,41 +8,15 @@ use strongroom_values::tally::HOUR_MS;
 use crate::approvals::endings;
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::callers::Operation;
-use crate::context::{ApplyError, Context, check_count, requests};
-use crate::denials::{is_power_of_ten, self};
-use crate::dispatch::Reply;
-use crate::state::keyed::KeyedRow as _;
+use crate::context::{ApplyError, Context, check_count};
+use crate::denials::{self, is_power_of_ten};
+use crate::people::PersonEvent;
 use crate::state::rows::row;
 use crate::state::{Row, Rows, RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// Most sign-ins per person and hour that are each audited. Beyond the limit, only the first, the tenth, the hundredth
 /// and so on are audited.
 pub const SIGN_INS_PER_HOUR_MAX: u64 = 30;
-
-pub(crate) fn note_sign_in(context: &mut Context<'_>, note: &NoteSignIn) -> Result<Reply, ApplyError> {
-    // Every role for people may look up keys, and no role for programs may, so this check admits exactly the people.
-    context.check_role(Operation::Find, "sign in")?;
-    check_count("roles", note.roles.len(), Role::ALL.len())?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
-    // Sign-ins have a separate counter, so that they never block the person's requests. Its key cannot collide with a
-    // person's name, which never contains a space.
-    let mut tally = denials::tally(context.state, &format!("{} signing in", context.by().person()))?;
-    let is_within_limit = tally.slots.within(HOUR_MS, context.at) < SIGN_INS_PER_HOUR_MAX;
-    tally.unrecorded += u64::from(!is_within_limit);
-    if is_within_limit || is_power_of_ten(tally.unrecorded) {
-        let NoteSignIn { way, roles, at } = note.clone();
-        context.audit(AuditEvent::SignedIn { way, roles, signed_in_at: at, over_limit: tally.unrecorded });
-    }
-    if is_within_limit {
-        tally.slots.count(context.at);
-        tally.unrecorded = 0;
-    }
-    context.state.put(&tally);
-    requests::remember(context, Reply::Noted)
-}
 
 /// A sign-in at the portal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,7 +52,26 @@ pub struct SessionGeneration {
     pub current: u64,
 }
 
-row!(SessionGeneration, SessionGeneration, |row| row.person.as_bytes().to_vec());
+pub(crate) fn note_sign_in(context: &mut Context<'_>, note: &NoteSignIn) -> Result<(), ApplyError> {
+    // Every role for people may look up keys, and no role for programs may, so this check admits exactly the people.
+    context.check_role(Operation::Find, "sign in")?;
+    check_count("roles", note.roles.len(), Role::ALL.len())?;
+    // Sign-ins have a separate counter, so that they never block the person's requests. Its key cannot collide with a
+    // person's name, which never contains a space.
+    let mut tally = denials::tally(context.state, &format!("{} signing in", context.by().person()))?;
+    let is_within_limit = tally.slots.within(HOUR_MS, context.at) < SIGN_INS_PER_HOUR_MAX;
+    tally.unrecorded += u64::from(!is_within_limit);
+    if is_within_limit || is_power_of_ten(tally.unrecorded) {
+        let NoteSignIn { way, roles, at } = note.clone();
+        context.audit(PersonEvent::SignedIn { way, roles, signed_in_at: at, over_limit: tally.unrecorded });
+    }
+    if is_within_limit {
+        tally.slots.count(context.at);
+        tally.unrecorded = 0;
+    }
+    context.state.put(&tally);
+    Ok(())
+}
 
 /// The current generation of the sessions of `person`.
 pub fn session_generation(rows: &dyn Rows, person: &str) -> Result<u64, StateError> {
@@ -86,12 +79,12 @@ pub fn session_generation(rows: &dyn Rows, person: &str) -> Result<u64, StateErr
 }
 
 /// Ends the sessions up to `generation`. Because the command names it, a late retry does not end newer sessions.
-pub(crate) fn sign_out(context: &mut Context<'_>, generation: u64) -> Result<Reply, ApplyError> {
+pub(crate) fn sign_out(context: &mut Context<'_>, generation: u64) -> Result<(), ApplyError> {
     let person = context.by().person();
     if session_generation(context.state, &person)? <= generation {
         context.state.put(&SessionGeneration { person, current: generation.saturating_add(1) });
     }
-    Ok(Reply::SignedOut)
+    Ok(())
 }
 
 /// Ends the sessions and approval requests of `person`, so that the next holder of the name inherits none of them.
@@ -104,3 +97,5 @@ pub(crate) fn end_sessions_and_requests(context: &mut Context<'_>, person: &str)
     }
     endings::end_consents_of(context, person).map(drop)
 }
+
+row!(SessionGeneration, SessionGeneration, |row| row.person.as_bytes().to_vec());

@@ -1,6 +1,6 @@
 //! Recognises the administrator's profile that `strongroom setup` leaves on the first host.
 //!
-//! Several people may have a copy of that profile, so it cannot [approve requests](crate::access::approvals::second).
+//! Several people may have a copy of that profile, so it cannot [approve requests](crate::approvals).
 //! No stored flag identifies it, so it is recognised by its roles and by how its invitation was made and used.
 
 use strongroom_values::ids::{Role, Timestamp};
@@ -10,6 +10,7 @@ use strongroom_values::tally::HOUR_MS;
 use super::invitations::{INVITATIONS_MAX, InvitationRecord, PROFILES_MAX, ProfileRecord};
 use crate::approvals;
 use crate::callers::invitee::Invitee;
+use crate::callers::shared_profile_refusal;
 use crate::callers::source::Source;
 use crate::cluster::ClusterRecord;
 use crate::state::rows::ONLY_ROW;
@@ -70,17 +71,15 @@ pub(crate) fn is_left_by_setup(rows: &dyn Rows, profile: &ProfileRecord) -> Resu
 
 /// Refuses an approver who uses the profile that `setup` created.
 pub fn check_credential(rows: &dyn Rows, source: &Source) -> Result<Result<(), Refusal>, StateError> {
-    if !is_by_setup(rows, source)? {
-        return Ok(Ok(()));
-    }
-    let why = "the profile that `setup` created cannot act as an approver. Use your personal profile, or run the \
-         command as root on a node with --as-node";
-    Ok(Err(Refusal::Denied(why.to_owned())))
+    Ok(if is_by_setup(rows, source)? { Err(shared_profile_refusal()) } else { Ok(()) })
 }
 
 /// Whether two-person control is on and the caller uses a profile that `setup` created.
 pub(crate) fn is_by_setup(rows: &dyn Rows, source: &Source) -> Result<bool, StateError> {
-    let Some(id) = source.profile() else { return Ok(false) };
-    let profile = ProfileRecord::read(rows, id)?;
-    Ok(approvals::is_on(rows)? && profile.map_or(Ok(false), |profile| is_left_by_setup(rows, &profile))?)
+    match source.profile() {
+        Some(id) if approvals::is_on(rows)? => {
+            ProfileRecord::read(rows, id)?.map_or(Ok(false), |profile| is_left_by_setup(rows, &profile))
+        }
+        _ => Ok(false),
+    }
 }

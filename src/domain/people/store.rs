@@ -8,9 +8,8 @@ use super::sessions::end_sessions_and_requests;
 use super::{Person, links};
 use crate::context::{ApplyError, Context};
 use crate::denials;
-use crate::dispatch::Reply;
+use crate::people::PersonEvent;
 use crate::state::{Row, RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// Binds the caller's account at the identity provider to `name` and to the `claimed` names. Repeating it changes
 /// nothing.
@@ -18,12 +17,12 @@ pub(crate) fn sign_in(
     context: &mut Context<'_>,
     name: &UserName,
     claimed: &[UserName],
-) -> Result<Reply, ApplyError> {
-    let Some(subject) = context.command.source.subject().filter(|_| claimed.len() < STATED_NAMES_MAX) else {
+) -> Result<(), ApplyError> {
+    let Some(subject) = context.source.subject().filter(|_| claimed.len() < STATED_NAMES_MAX) else {
         return Err(Invalid::new("names", format!("at most {STATED_NAMES_MAX}, with a subject")).into());
     };
     let event =
-        |denied| AuditEvent::PersonBound { name: name.clone(), other_names: claimed.to_vec(), denied };
+        |denied| PersonEvent::PersonBound { name: name.clone(), other_names: claimed.to_vec(), denied };
     match Person::after_sign_in(context.state, (&subject, name, claimed), context.at)? {
         Ok(changed) if changed.is_empty() => {}
         Ok(changed) => {
@@ -38,7 +37,7 @@ pub(crate) fn sign_in(
             return Err(refusal.into());
         }
     }
-    Ok(Reply::AccessChanged)
+    Ok(())
 }
 
 /// The name with which the holder of `name` signs in, if it differs from `name`. If `name` is a former name that an

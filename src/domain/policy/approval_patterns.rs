@@ -4,10 +4,7 @@ use std::collections::BTreeSet;
 
 use super::document::Policy;
 use super::patterns::{PatternSet, PatternTargets};
-
-/// Most approval patterns that stay with one key, computer or name. One is enough to require approval, so further ones
-/// are dropped.
-pub(crate) const KEPT_PATTERNS_MAX: usize = 16;
+use crate::keys::past::KEPT_PATTERNS_MAX;
 
 /// The policy's approval patterns: the computers and people whose keys require approval.
 pub(crate) struct ApprovalPatterns<'a> {

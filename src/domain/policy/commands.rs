@@ -1,71 +1,75 @@
 //! Replaces the policy for keys. Setting the policy that is already in force changes nothing and is not audited.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
+use strongroom_rows::StateError;
 use strongroom_values::ids::Timestamp;
 use strongroom_values::refusal::Refusal;
 
 use super::document::Policy;
 use super::{PolicyRecord, in_force, lookup};
-use crate::approvals::{RequestedAction, consent};
+use crate::approvals::{RequestedAction, consent, endings};
 use crate::audit::expiry;
 use crate::callers::Operation;
-use crate::compliance;
-use crate::compliance::rules::{FormerPolicy, StoredPolicy};
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::context::{ApplyError, Context};
+use crate::policy::PolicyEvent;
 use crate::state::StateExt as _;
 use crate::state::features::ReviewRecord;
 use crate::state::rows::ONLY_ROW;
-use crate::trail::AuditEvent;
 
-/// Replaces the reveal policy.
-pub(crate) fn apply(context: &mut Context<'_>, set: &SetPolicy) -> Result<Reply, ApplyError> {
+/// A new policy: of reveals, or of compliance.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetPolicy {
+    /// The whole policy, as JSON.
+    pub policy: String,
+    /// The version that it replaces, so that two officers do not overwrite each other. 0 stands for the
+    /// policy that every cluster begins with.
+    pub replaces: u64,
+}
+
+/// Checks a new policy. Returns its version, and the policy unless it is in force already.
+pub(crate) fn check(context: &Context<'_>, set: &SetPolicy) -> Result<(u64, Option<Policy>), ApplyError> {
     context.check_role(Operation::SetPolicy, "set the policy")?;
     let mut wanted = Policy::from_json(&set.policy)?;
     wanted.drop_unused_desk_groups();
-    // Serialised again, so that every record has the same text.
-    let policy = wanted.to_json();
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     let current = lookup::policy_record(context.state)?.map(|record| (record.version, record.policy));
-    let (version, is_new) = version_of("policy", &policy, current, set.replaces)?;
-    if is_new {
-        // Validate first, so that nobody is asked to approve a policy that would be refused.
-        compliance::compliance_policy(context.state)?.check_members(&wanted)?;
-        consent::require_approval(
-            context,
-            RequestedAction::SetPolicy { policy, replaces: set.replaces },
-            None,
-        )?;
-        replace(context, &wanted, version, context.at)?;
-    }
-    requests::remember(context, Reply::PolicySet { version })
+    // Serialised again, so that every record has the same text.
+    let (version, is_new) = version_of("policy", &wanted.to_json(), current, set.replaces)?;
+    Ok((version, is_new.then_some(wanted)))
 }
 
-/// Stores and audits a new version of the reveal policy.
+/// As [`replace`], for a policy that needs approval under two-person control.
+pub(crate) fn replace_if_approved(
+    context: &mut Context<'_>,
+    wanted: &Policy,
+    version: u64,
+) -> Result<Arc<Policy>, ApplyError> {
+    let deed = RequestedAction::SetPolicy { policy: wanted.to_json(), replaces: version - 1 };
+    consent::require_approval(context, deed, None)?;
+    Ok(replace(context, wanted, version, context.at)?)
+}
+
+/// Stores and audits a new version of the policy, and returns the one that it has replaced.
 pub(crate) fn replace(
     context: &mut Context<'_>,
     wanted: &Policy,
     version: u64,
     set_at: Timestamp,
-) -> Result<(), ApplyError> {
-    // Refuse to remove a group that the compliance policy uses: its computers would silently get other requirements.
-    compliance::compliance_policy(context.state)?.check_members(wanted)?;
+) -> Result<Arc<Policy>, StateError> {
     let (before, policy) = (in_force::in_force(context.state)?, wanted.to_json());
     if wanted.retention.shortens_audit(&before.retention) {
-        expiry::pause(context)?;
+        expiry::pause(context.state, context.at)?;
     }
     if before.domains != wanted.domains {
         // Computer names may now resolve differently, so restart the migration that reviews all computers.
         context.state.delete::<ReviewRecord>(ONLY_ROW);
     }
-    if StoredPolicy::groups_in(&before) != StoredPolicy::groups_in(wanted) {
-        FormerPolicy::keep_present(context.state, context.at)?;
-    }
-    context.audit(AuditEvent::PolicySet { version, policy: policy.clone() });
+    // A request that is based on an earlier version could only be refused.
+    endings::end_requests(context, |request| matches!(request.deed, RequestedAction::SetPolicy { .. }))?;
+    context.audit(PolicyEvent::PolicySet { version, policy: policy.clone() });
     context.state.put(&PolicyRecord { version, policy, set_at, set_by: context.by().clone() });
-    Ok(())
+    Ok(before)
 }
 
 /// The version number for `policy`, and whether it is new. A policy equal to the current one keeps its version. Any
@@ -89,14 +93,4 @@ pub(crate) fn version_of(
         )));
     }
     Ok((version + 1, true))
-}
-
-/// A new policy: of reveals, or of compliance.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetPolicy {
-    /// The whole policy, as JSON.
-    pub policy: String,
-    /// The version that it replaces, so that two officers do not overwrite each other. 0 stands for the
-    /// policy that every cluster begins with.
-    pub replaces: u64,
 }

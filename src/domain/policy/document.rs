@@ -16,6 +16,7 @@ use wildmatch::WildMatchPattern;
 use super::retention::Retention;
 use super::users::UserRules;
 use super::{Domains, patterns, ticket};
+use crate::callers::scope::check_group_name;
 use crate::callers::{self, is_second};
 use crate::state::StateError;
 
@@ -27,8 +28,6 @@ pub const REASONS_MAX: usize = 100;
 pub const REASON_MAX_CHARS: usize = 200;
 /// Most groups, and most patterns of a group or of the machines that need an approval.
 pub const PATTERNS_MAX: usize = 1_000;
-/// Longest name of a group and longest pattern, in bytes.
-pub const PATTERN_MAX_BYTES: usize = 63;
 /// Highest limit of reveals that can be set.
 pub const REVEALS_MAX: u32 = 1_000_000;
 /// The default of the daily limit on each person's reveals. Under two-person control it also applies if the policy sets none.
@@ -260,25 +259,14 @@ impl Policy {
             ));
         }
         for (name, patterns) in &self.groups {
-            Self::check_group_name("policy.groups", name)?;
+            check_group_name("policy.groups", name)?;
             check_patterns(&format!("policy.groups.{name}"), patterns)?;
         }
         self.approval.check(&self.groups)?;
         self.desk_groups.iter().try_for_each(|(name, patterns)| {
-            Self::check_group_name("policy.desk_groups", name)?;
+            check_group_name("policy.desk_groups", name)?;
             check_patterns(&format!("policy.desk_groups.{name}"), patterns)
         })
-    }
-
-    pub(crate) fn check_group_name(field: &str, name: &str) -> Result<(), Invalid> {
-        if patterns::is_group_name(name) {
-            return Ok(());
-        }
-        let expected = format!(
-            "The name is not valid. Use 1 to {PATTERN_MAX_BYTES} letters, digits, dots, hyphens or \
-             underscores, without spaces. * and ? are wildcards."
-        );
-        Err(Invalid::new(field, expected))
     }
 
     /// Whether `role` may reveal a secret of `kind`.

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Invalid, UserName};
 
-use super::document::{PATTERN_MAX_BYTES, PATTERNS_MAX};
-
+use super::document::PATTERNS_MAX;
+use crate::callers::scope::PATTERN_MAX_BYTES;
 use crate::state::StateError;
 
 /// Names of domains, each with the domain that it stands for.

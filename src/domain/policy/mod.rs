@@ -1,10 +1,20 @@
-//! Which role may ask for which operation. The RPC guard reads this table before anything is done, and apply
-//! reads it again and decides.
+//! The policy for keys: who may see which kind, what needs an approver, the limits, the groups, and how long things are
+//! kept.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `document` | the policy as JSON, with its checks |
+//! | `commands` | replaces it |
+//! | `in_force` | the policy in force, parsed once |
+//! | `patterns`, `approval_patterns` | the patterns of groups and approvals |
+//! | `domains`, `users`, `reason`, `ticket`, `retention` | its sections |
+//! | `stricter` | keeps the restrictions of a lost policy |
 
 pub(crate) mod approval_patterns;
 pub mod commands;
 pub mod document;
 mod domains;
+mod events;
 mod in_force;
 pub mod lookup;
 pub mod patterns;
@@ -18,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Identity, Timestamp};
 
 pub use self::domains::Domains;
+pub use self::events::PolicyEvent;
 pub(crate) use self::in_force::{PreparedUserRules, in_force};
 pub use self::lookup::{policy, policy_record, policy_version};
 use crate::state::rows::ONLY_ROW;

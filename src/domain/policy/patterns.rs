@@ -9,7 +9,8 @@ use strongroom_values::limits::UNIT_MAX_BYTES;
 use strongroom_values::typed::{composed, lower};
 use wildmatch::WildMatchPattern;
 
-use super::document::{PATTERN_MAX_BYTES, Policy};
+use super::document::Policy;
+use crate::callers::scope::{PATTERN_MAX_BYTES, Scope};
 
 /// Longest pattern for people, in bytes.
 const PERSON_PATTERN_MAX_BYTES: usize = 2 * USER_PART_MAX_BYTES + 1;
@@ -212,12 +213,6 @@ pub(super) fn check(field: &str, pattern: &str) -> Result<(), Invalid> {
     Err(Invalid::new(field, expected))
 }
 
-/// Whether `pattern` can be the name of a group.
-pub(super) fn is_group_name(pattern: &str) -> bool {
-    (1..=PATTERN_MAX_BYTES).contains(&pattern.len())
-        && pattern.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-*?".contains(&b))
-}
-
 /// Whether `pattern` stands for people.
 pub fn is_of_people(pattern: &str) -> bool {
     pattern.contains(['\\', '@'])
@@ -252,4 +247,25 @@ pub(crate) fn folded(name: &str) -> String {
 
 fn folded_user(name: &str) -> String {
     lower(&composed(name))
+}
+
+impl Scope {
+    /// Checks that `policy` defines each group as a group of computers.
+    ///
+    /// # Errors
+    /// [`Invalid`] for the field `group`.
+    pub fn check_known(&self, policy: &Policy) -> Result<(), Invalid> {
+        let is_known =
+            |name: &str| policy.machine_groups().any(|(group, _)| group.eq_ignore_ascii_case(name));
+        match self.groups().find(|name| !is_known(name)) {
+            Some(name) => Err(Invalid::new(
+                "group",
+                format!(
+                    "The policy has no computer group named {name}. `strongroom policy show` lists the \
+                     groups."
+                ),
+            )),
+            None => Ok(()),
+        }
+    }
 }

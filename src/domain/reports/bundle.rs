@@ -50,7 +50,7 @@ impl Bundle {
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn read(rows: &dyn Rows, machine: MachineRecord) -> Result<Self, StateError> {
-        let keys = all_keys_of(rows, &machine)?.into_iter();
+        let keys = all_keys_of(rows, &machine.id)?.into_iter();
         let keys = keys.map(|known| MachineKeyState { key: without_secrets(known.key), ..known });
         let id = &machine.id;
         let bundle = Self {

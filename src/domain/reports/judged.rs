@@ -7,11 +7,13 @@ use strongroom_values::inventory::Description;
 use strongroom_values::key_state::KeyState;
 use strongroom_values::words::{FindingKind, ReasonKind, VolumeKind};
 
+use super::query::{MachineFilter, MachineQuery};
+use super::row::Cell;
 use crate::compliance::findings::{findings_of_keys, findings_with_errors};
 use crate::compliance::policy::asks_for_pin;
 use crate::compliance::rules::{PolicyInForce, ReportRules};
 use crate::compliance::verdict::{verdict, verdict_without_facts};
-use crate::compliance::{CompliancePolicy, Evidence, Finding, KeyFacts, Reason, Verdict, self};
+use crate::compliance::{self, CompliancePolicy, Evidence, Finding, KeyFacts, Reason, Verdict};
 use crate::computers::devices::agent_record::{AgentRecord, OtherReport};
 use crate::computers::exemption::{Exemption, ExemptionGrant};
 use crate::computers::past::Users;
@@ -19,8 +21,6 @@ use crate::computers::reported::{ComplianceRecord, DevicePolicy, MachineState, S
 use crate::enrolment::RevokedKeys;
 use crate::keys::rotation::MachineKeyState;
 use crate::reports::Bundle;
-use super::query::{MachineFilter, MachineQuery};
-use super::row::Cell;
 
 /// A machine with its verdict.
 pub(crate) struct JudgedMachine<'a> {

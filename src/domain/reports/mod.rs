@@ -21,7 +21,6 @@
 //! | [`census`] | a fresh count of the fleet, and the lines of its list |
 //! | [`kept`] | the same, kept up to date |
 //! | [`recovery`] | the report on the audit trail |
-//! | [`lookup`], [`search`](crate::search) | single rows, keys by id, machine or user, and the forgiving search |
 //! | [`waiting`] | the requests for exemptions that wait for a decision |
 
 pub mod bundle;

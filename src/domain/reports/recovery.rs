@@ -6,12 +6,13 @@ use strongroom_values::secrets::SecretKind;
 
 use super::query::RecoveryFilter;
 use super::row::{Cell, columns};
-use crate::audit::AuditRecord;
+use crate::audit::Event as _;
 use crate::audit::facts::AnsweredBy;
+use crate::reveals::RevealEvent;
 use crate::state::{Rows, StateError};
-use crate::trail::AuditEvent;
 use crate::trail::query::is_named;
 use crate::trail::whereabouts::machines_of_key;
+use crate::trail::{AuditEvent, AuditRecord};
 
 columns! {
     /// The columns of the report.
@@ -52,12 +53,16 @@ impl<'a> AuditedRequest<'a> {
     pub fn in_record(record: &'a AuditRecord) -> Option<Self> {
         let AuditRecord { sequence, at, ref by, ref source, ref event, .. } = *record;
         let (reason, (status, details)) = match event {
-            AuditEvent::Reveal { reason, denied, .. } => (reason, outcome(denied.as_ref())),
-            AuditEvent::ApprovalAsked { reason, approval, expires_at, .. } => {
+            AuditEvent::Reveals(RevealEvent::Reveal { reason, denied, .. }) => {
+                (reason, outcome(denied.as_ref()))
+            }
+            AuditEvent::Reveals(RevealEvent::ApprovalAsked { reason, approval, expires_at, .. }) => {
                 (reason, waiting(*approval, *expires_at))
             }
-            AuditEvent::RevealReconciled { reveal, .. } => (&reveal.reason, outcome(reveal.denied.as_ref())),
-            AuditEvent::ApprovalAskReconciled { ask, .. } => {
+            AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) => {
+                (&reveal.reason, outcome(reveal.denied.as_ref()))
+            }
+            AuditEvent::Reveals(RevealEvent::ApprovalAskReconciled { ask, .. }) => {
                 (&ask.reason, waiting(ask.approval, ask.expires_at))
             }
             _ => return None,

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 
 use strongroom_values::ids::MachineId;
 
+use crate::compliance::ComplianceEvent;
+use crate::computers::ComputerEvent;
 use crate::computers::exemption::Exemption;
 use crate::state::{Rows, RowsExt as _, StateError};
 use crate::trail::AuditEvent;
@@ -63,9 +65,9 @@ impl WaitingExemptions {
         let mut has_missed = !is_near || window.is_overtaken(rows)?;
         while !has_missed && !window.is_empty() {
             for record in window.next_records(rows, &Filter::default(), false)? {
-                if let AuditEvent::ExemptionRequested { machine, .. }
-                | AuditEvent::MachineRenamed { machine, .. }
-                | AuditEvent::MachinesJoined { machine, .. } = record.event
+                if let AuditEvent::Compliance(ComplianceEvent::ExemptionRequested { machine, .. })
+                | AuditEvent::Computers(ComputerEvent::MachineRenamed { machine, .. })
+                | AuditEvent::Computers(ComputerEvent::MachinesJoined { machine, .. }) = record.event
                 {
                     has_missed |= self.candidates.len() >= CANDIDATES_MAX;
                     self.candidates.extend((!has_missed).then_some(machine));
@@ -101,13 +103,16 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::audit::{self, AuditRecord, Heads};
+    use crate::audit::{self, Heads};
+    use crate::backups::BackupEvent;
     use crate::callers::source::RecordedSource;
+    use crate::compliance::ComplianceEvent;
+    use crate::computers::ComputerEvent;
     use crate::computers::exemption::{Exemption, ExemptionRequest};
     use crate::state::StateExt as _;
     use crate::state::memory::Memory;
     use crate::testing::identity;
-    use crate::trail::AuditEvent;
+    use crate::trail::{AuditEvent, AuditRecord};
 
     fn machine(number: usize) -> MachineId {
         format!("PC-{number:06}").parse().expect("a name")
@@ -148,7 +153,12 @@ mod tests {
         let (exemption, reason) = (RequestId(Uuid::nil()), String::new());
         audit(
             rows,
-            AuditEvent::ExemptionRequested { exemption, machine: machine(number), reason, until: None },
+            AuditEvent::Compliance(ComplianceEvent::ExemptionRequested {
+                exemption,
+                machine: machine(number),
+                reason,
+                until: None,
+            }),
         );
     }
 
@@ -166,10 +176,13 @@ mod tests {
         assert_eq!(look(&mut waiting, &rows), [machine(2)]);
         rows.delete::<Exemption>(&machine(2).row_key());
         store(&mut rows, 3, true);
-        audit(&mut rows, AuditEvent::MachineRenamed { machine: machine(3), name: machine(2) });
+        audit(
+            &mut rows,
+            AuditEvent::Computers(ComputerEvent::MachineRenamed { machine: machine(3), name: machine(2) }),
+        );
         assert_eq!(look(&mut waiting, &rows), [machine(3)]);
         request(&mut rows, 4);
-        (0..FOLLOWED_MAX).for_each(|_| audit(&mut rows, AuditEvent::BackupExported));
+        (0..FOLLOWED_MAX).for_each(|_| audit(&mut rows, AuditEvent::Backups(BackupEvent::BackupExported)));
         assert_eq!(look(&mut waiting, &rows), [machine(3), machine(4)]);
     }
 

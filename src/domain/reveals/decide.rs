@@ -3,7 +3,7 @@
 //! `judge` reads the state, the policy and the request, and changes nothing. Apply and
 //! a node that has lost its quorum run the same checks, in this order, and the first one that fails gives the answer:
 //! role, key, scope, user, kind of secret, limits, approval. The check of the user asks the rule
-//! (`access::ties`). The text of a refusal reveals no more about a key or its computer than the caller may know.
+//! (`ties`). The text of a refusal reveals no more about a key or its computer than the caller may know.
 //!
 //! | module | contents |
 //! |---|---|

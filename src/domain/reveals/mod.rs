@@ -1,14 +1,31 @@
+//! Reveals: who is shown a key. [`decide`] is the same with and without a quorum. With one, [`record`] audits the
+//! reveal in the log entry that grants it. Without one, the node writes its [`journal`].
+//!
+//! | file | contents |
+//! |---|---|
+//! | `decide` | the checks of a reveal: role, scope, user, limits and approval |
+//! | `record` | counts and audits a reveal, and makes a rotation due |
+//! | `tallies` | the counts for the limits |
+//! | `approval`, `approver`, `briefing` | a request for approval, the decision about it, and what the approver is told |
+//! | `unlisted` | the key that an end user means, if self-service does not list it |
+//! | `many` | bulk reveals |
+//! | `journal` | the decisions of a node without a quorum |
+
 pub mod approval;
+pub mod approver;
 pub mod briefing;
 pub mod decide;
+mod events;
 pub mod journal;
 pub mod many;
-pub(crate) mod record;
+pub mod record;
 pub mod tallies;
 pub mod unlisted;
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, LogPosition, RequestId, Timestamp, UserName};
+
+pub use self::events::RevealEvent;
 
 /// A recovery key to reveal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,35 +1,84 @@
 //! Reveals a recovery key. One log entry authorises the reveal, audits it, and makes a rotation due, or does none of
 //! these.
 //!
-//! The rules are in [`disclosure`](super::decide). Requests that are denied, require approval or name an unknown key are audited too,
+//! The rules are in [`decide`]. Requests that are denied, require approval or name an unknown key are audited too,
 //! up to a limit ([`denials`](crate::denials)). Only a malformed request, or one whose reason the policy does not accept, leaves no
 //! audit record.
 
-use strongroom_values::ids::{Identity, MachineId, Timestamp};
+use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{Identity, MachineId, RequestId, Timestamp};
 
 use super::decide::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, approval_matches};
-use super::{Reveal, Revealed, approval, tallies};
+use super::many::RevealMany;
+use super::{ApprovalAsked, Reveal, Revealed, approval, tallies};
 use crate::approvals::reveal::Approval;
-use crate::audit::AuditRecord;
+use crate::audit::Record;
 use crate::callers::denial::Denial;
 use crate::callers::{Operation, allows};
 use crate::compliance::upload::agents;
-use crate::context::requests::{self, RequestRow};
+use crate::context::requests::{Remembered, Retry};
 use crate::context::{ApplyError, Context};
-use crate::dispatch::{Action, Reply};
 use crate::filing::copies;
 use crate::policy::reason::check_reason;
+use crate::reveals::RevealEvent;
 use crate::state::rows::number_key;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 use crate::{denials, keys, policy};
+
+/// The answer to a reveal that is not denied.
+pub(crate) enum RevealAnswer {
+    /// The key may be shown: its reveal is on record.
+    Shown(Revealed),
+    /// A second person must approve the reveal. Nothing is shown.
+    Waits(ApprovalAsked),
+}
+
+/// What is remembered of a request for a key that was not denied.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EarlierReveal {
+    /// The key was shown.
+    Shown {
+        /// The reveal.
+        shown: Revealed,
+        /// For how long a retry gets the key again.
+        limit: RepeatLimit,
+        /// A second person has allowed the reveal for a user who does not get the key.
+        is_for_other_user: bool,
+    },
+    /// The request has gone to a second person.
+    Asked(ApprovalAsked),
+    /// What became of the request elsewhere is audited, in the record with this sequence. If the request is committed
+    /// later, it is decided again, but no second denial is audited.
+    Audited(Option<u64>),
+}
+
+impl Reveal {
+    /// The `request` of `by` for this reveal. A journal does not say whether it was escalated, so that is left out.
+    pub(super) fn retry(&self, request: RequestId, by: &Identity) -> Retry {
+        Retry::new(request, by, |digest| {
+            digest.number(3).uuid(self.key_id.0).optional_text(self.user.as_ref()).text(&self.reason)
+        })
+    }
+}
+
+impl EarlierReveal {
+    /// Remembers this for a request that is not the one being applied, unless that already has an answer of its own.
+    pub(super) fn remember_for(&self, context: &mut Context<'_>, retry: &Retry) -> Result<(), StateError> {
+        if retry.is_unused(context.state)?
+            || matches!(retry.outcome(context.state)?, Some(Ok(Self::Audited(_))))
+        {
+            retry.remember(context, Remembered::of(self))?;
+        }
+        Ok(())
+    }
+}
 
 /// Decides a reveal. With `is_escalated`, the caller asks an approver to override a denial.
 pub(crate) fn apply(
     context: &mut Context<'_>,
     reveal: &Reveal,
     is_escalated: bool,
-) -> Result<Reply, ApplyError> {
+) -> Result<RevealAnswer, ApplyError> {
     let reason = check_reason(&reveal.reason)?;
     let policy = policy::in_force(context.state)?;
     let request = RevealRequest {
@@ -40,13 +89,17 @@ pub(crate) fn apply(
         at: context.at,
         is_escalated,
     };
-    let answered = remembered_reply(context, &request)?;
-    // A node without a quorum may have denied the same request. It is then decided again, but a second denial is not
-    // audited.
-    let is_denial_audited = answered.as_ref().is_some_and(requests::is_note);
-    if let Some(reply) = answered.filter(|_| !is_denial_audited) {
-        return Ok(reply);
-    }
+    let retry = reveal.retry(context.request, context.by());
+    let is_denial_audited = match retry.answered(context.state)? {
+        Some(EarlierReveal::Shown { shown, limit, is_for_other_user })
+            if limit.allows(context.state, &request, shown.position.index, is_for_other_user)? =>
+        {
+            return Ok(RevealAnswer::Shown(shown));
+        }
+        Some(EarlierReveal::Asked(asked)) => return Ok(RevealAnswer::Waits(asked)),
+        Some(EarlierReveal::Audited(_)) => true,
+        Some(EarlierReveal::Shown { .. }) | None => false,
+    };
     // The attempt of a caller who may not reveal keys is audited, whatever its reason.
     if allows(context.by().role, Operation::Recover) {
         policy.reasons.admit(reason)?;
@@ -54,20 +107,25 @@ pub(crate) fn apply(
     denials::check_not_blocked(context)?;
     let grounds = RevealGrounds {
         policy: &policy,
-        members: context.command.source.members(context.state)?,
+        members: context.source.members(context.state)?,
         person: tallies::reveal_tally(context.state, Some(context.by().person()))?,
         cluster: tallies::reveal_tally(context.state, None)?,
         always_approve: false,
     };
     let (decision, mut denial) = decide::judge(context.state, &grounds, &request)?;
     let (refusal, machine, is_no_fault) = match decision {
-        Disclosure::Granted(granted) => return grant(context, (reveal, &request), *granted),
+        Disclosure::Granted(granted) => {
+            return Ok(RevealAnswer::Shown(grant(context, (reveal, &request, &retry), *granted)?));
+        }
         Disclosure::NeedsApproval { waiting: Some(waiting), .. } => {
-            return Ok(approval::ask_again(context, *waiting));
+            return Ok(RevealAnswer::Waits(approval::ask_again(context, *waiting)));
         }
         Disclosure::NeedsApproval { key, waiting: None } => {
             match approval::ask(context, &policy, &key, (reveal, reason), denial.take())? {
-                Ok(reply) => return requests::remember(context, reply),
+                Ok(asked) => {
+                    retry.remember(context, Remembered::of(&EarlierReveal::Asked(asked.clone())))?;
+                    return Ok(RevealAnswer::Waits(asked));
+                }
                 Err(refusal) => (refusal, Some(key.machine), false),
             }
         }
@@ -83,31 +141,17 @@ pub(crate) fn apply(
             denials::count(context)?;
         }
     }
-    match denial {
-        Some(denial) => requests::remember_denial(context, denial),
-        None => requests::remember(context, Reply::Refused(refusal)),
-    }
-}
-
-/// The remembered answer to this request, unless it granted a reveal that may no longer be repeated.
-fn remembered_reply(context: &Context<'_>, request: &RevealRequest<'_>) -> Result<Option<Reply>, ApplyError> {
-    let (shown, limit) = match requests::answered(context)? {
-        Some(Reply::Repeatable(shown, limit)) => (shown, limit),
-        // A grant without a limit is never repeated.
-        Some(Reply::Revealed(_)) => return Ok(None),
-        other => return Ok(other),
-    };
-    let row: RequestRow = context.state.required(&context.command.request.row_key())?;
-    let is_allowed = limit.allows(context.state, request, shown.position.index, row.is_for_other_user)?;
-    Ok(is_allowed.then_some(Reply::Revealed(shown)))
+    retry
+        .remember(context, denial.map_or_else(|| Remembered::Refused(refusal.clone()), Remembered::Denied))?;
+    Err(denial.map_or(refusal.into(), ApplyError::Denied))
 }
 
 /// Counts and audits a reveal, uses up its approval, and makes a rotation due.
 fn grant(
     context: &mut Context<'_>,
-    (reveal, request): (&Reveal, &RevealRequest<'_>),
+    (reveal, request, retry): (&Reveal, &RevealRequest<'_>, &Retry),
     granted: Granted,
-) -> Result<Reply, ApplyError> {
+) -> Result<Revealed, StateError> {
     let Granted { key, approval, .. } = granted;
     count(context, context.by(), context.at)?;
     let limit = RepeatLimit {
@@ -129,31 +173,40 @@ fn grant(
     agents::note_reveal(context, &key, context.at)?;
     let shown = Revealed { key_id, audit_sequence, at: context.at, position: context.position };
     let is_for_other_user = overruled.is_some_and(|denial| !matches!(denial, Denial::Limit { .. }));
-    let row = requests::row_of(context.command, Reply::Repeatable(shown.clone(), limit));
-    requests::put(context, &RequestRow { is_for_other_user, ..row })?;
-    Ok(Reply::Revealed(shown))
+    retry.remember(
+        context,
+        Remembered::of(&EarlierReveal::Shown { shown: shown.clone(), limit, is_for_other_user }),
+    )?;
+    Ok(shown)
 }
 
-/// See [`unchecked::record_as_shown`](crate::dispatch::unchecked::record_as_shown).
-pub(crate) fn record_as_shown(context: &mut Context<'_>, reveal: &Reveal) -> Result<bool, StateError> {
+/// Records a reveal that was decided elsewhere, alone or as a part of `page`. Returns `false` and changes nothing if the key
+/// cannot have been shown, or if that is on record already.
+pub(crate) fn record_as_shown(
+    context: &mut Context<'_>,
+    reveal: &Reveal,
+    page: Option<&RevealMany>,
+) -> Result<bool, StateError> {
     let (Ok(reason), Some(key)) = (check_reason(&reveal.reason), keys::key(context.state, reveal.key_id)?)
     else {
         return Ok(false);
     };
-    let is_answered = match requests::remembered(context, context.command)? {
-        None | Some(Reply::Repeatable(..)) => false,
+    let (request, by) = (context.request, context.by());
+    let retry = page.map_or_else(|| reveal.retry(request, by), |page| page.retry(request, by));
+    let is_answered = match retry.outcome(context.state)? {
+        None | Some(Ok(EarlierReveal::Shown { .. })) => false,
         // The note is either that of this function, or that of a denial without a quorum.
-        Some(Reply::Reconciled { audit_sequence: Some(sequence) }) => context
+        Some(Ok(EarlierReveal::Audited(Some(sequence)))) => context
             .state
-            .row::<AuditRecord>(&number_key(sequence))?
-            .is_some_and(|record| matches!(record.event, AuditEvent::Reveal { .. })),
+            .row::<Record<RevealEvent>>(&number_key(sequence))?
+            .is_some_and(|record| matches!(record.event, RevealEvent::Reveal { .. })),
         Some(_) => true,
     };
     if is_answered || !allows(context.by().role, Operation::Recover) {
         return Ok(false);
     }
     // The keys of a bulk recovery count against no limit, and say nothing about their agents.
-    let is_single = !matches!(context.command.action, Action::RevealMany(_));
+    let is_single = page.is_none();
     if is_single {
         count(context, context.by(), context.at)?;
         let approval: Option<Approval> =
@@ -167,7 +220,7 @@ pub(crate) fn record_as_shown(context: &mut Context<'_>, reveal: &Reveal) -> Res
     if is_single {
         agents::note_reveal(context, &key, context.at)?;
     }
-    requests::remember_as(context, context.command, Reply::Reconciled { audit_sequence })?;
+    EarlierReveal::Audited(audit_sequence).remember_for(context, &retry)?;
     Ok(true)
 }
 
@@ -182,8 +235,13 @@ pub(crate) fn count(context: &mut Context<'_>, by: &Identity, shown_at: Timestam
 }
 
 /// The audit event of a reveal or its denial.
-fn event_of(reveal: &Reveal, reason: &str, machine: Option<MachineId>, denied: Option<String>) -> AuditEvent {
-    AuditEvent::Reveal {
+fn event_of(
+    reveal: &Reveal,
+    reason: &str,
+    machine: Option<MachineId>,
+    denied: Option<String>,
+) -> RevealEvent {
+    RevealEvent::Reveal {
         key_id: reveal.key_id,
         machine,
         user: reveal.user.clone(),

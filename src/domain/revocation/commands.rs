@@ -11,15 +11,14 @@ use super::{
 };
 use crate::approvals::endings;
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
+use crate::revocation::RevocationEvent;
 use crate::state::{RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 
 pub(crate) fn apply(
     context: &mut Context<'_>,
     list: &ListHeading,
     part: &ListPart,
-) -> Result<Reply, ApplyError> {
+) -> Result<(), ApplyError> {
     if context.by().role != Role::Node {
         return Err(Refusal::Denied("only nodes store revocation lists".to_owned()).into());
     }
@@ -27,7 +26,7 @@ pub(crate) fn apply(
     let mut record =
         context.state.row(&list.scope)?.unwrap_or(ListRecord { scope: list.scope, ..ListRecord::default() });
     if record.next_part(list, context.at) != Some(part.place) {
-        return Ok(Reply::Unfinished);
+        return Err(ApplyError::Unfinished);
     }
     if part.place == 0 {
         check_list_fits(&ListRecord::all(context.state)?, list)?;
@@ -40,10 +39,11 @@ pub(crate) fn apply(
     } else {
         record.arriving = None;
         delete_parts(context, record.stored.replace(list.clone()));
-        context.audit(AuditEvent::RevocationListStored { list: list.name.clone(), entries: list.entries });
+        context
+            .audit(RevocationEvent::RevocationListStored { list: list.name.clone(), entries: list.entries });
     }
     context.state.put(&record);
-    Ok(Reply::ListPartStored)
+    Ok(())
 }
 
 /// Like [`apply`], for a list that may revoke a person's certificate. An approval does not record which certificate its
@@ -52,13 +52,13 @@ pub(crate) fn apply_revoking(
     context: &mut Context<'_>,
     list: &ListHeading,
     part: &ListPart,
-) -> Result<Reply, ApplyError> {
-    let reply = apply(context, list, part)?;
-    if reply == Reply::ListPartStored && part.place + 1 == ListPart::count(list) {
+) -> Result<(), ApplyError> {
+    apply(context, list, part)?;
+    if part.place + 1 == ListPart::count(list) {
         endings::take_back_grants(context)?;
         note_revocation(context.state, context.at)?;
     }
-    Ok(reply)
+    Ok(())
 }
 
 fn check_part(list: &ListHeading, part: &ListPart) -> Result<(), Invalid> {

@@ -6,12 +6,14 @@
 //! entry that carries its last part.
 
 pub mod commands;
+mod events;
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::certificates::{ListHeading, ListScope};
 use strongroom_values::ids::Timestamp;
 use strongroom_values::refusal::Refusal;
 
+pub use self::events::RevocationEvent;
 use crate::callers::source::Source;
 use crate::state::decision::Decision;
 use crate::state::keyed::KeyedRow as _;

@@ -3,20 +3,15 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{ClusterId, LogPosition, Timestamp};
-use strongroom_values::key_state::KeyState;
 use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
-use crate::audit::AuditRecord;
-use crate::audit::decisions::Subject;
-use crate::callers::invitee::Invitee;
+use crate::audit::decisions::Decided;
 use crate::cluster::ClusterRecord;
 use crate::context::Context;
-use crate::dispatch::Action;
 use crate::state::decision::Decision;
 use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _, Table};
-use crate::trail::AuditEvent;
+use crate::state::{Rows, RowsExt as _, State, StateError, Table};
 
 /// The total that all old nodes together may hand over to one cluster. It is limited because an old node may be stolen.
 /// Anything more needs the `salvage` command, and therefore the offline identity.
@@ -116,67 +111,11 @@ impl HandedOver {
     }
 }
 
-/// Whether `event` removes or restricts access.
-pub fn is_ending(event: &AuditEvent) -> bool {
-    use AuditEvent::*;
-    matches!(
-        event,
-        AccessRevoked { .. }
-                | CompliancePolicySet { .. }
-                | DeviceRevoked { .. }
-                | DeviceSettled { accepted: false, .. }
-                | EnrolmentKeyRevoked { .. }
-                | ImportUndone { .. }
-                // It may take a role or a group away.
-                | InvitationUsed { invitee: Invitee::Person { .. }, .. }
-                | InvitationWithdrawn { .. }
-                | KeyMoved { .. }
-                | KeyStateChanged { state: KeyState::Withdrawn, .. }
-                | MachineLost { .. }
-                | MachinePurged { .. }
-                | MachineRetired { .. }
-                | NodeRemoved { .. }
-                | PersonForgotten { .. }
-                | PersonReleased { .. }
-                | PolicySet { .. }
-                | RecipientRemoved { .. }
-                | RevocationListStored { .. }
-                | UserRemoved { .. }
-    ) || matches!(
-        event,
-        AuditEvent::ChangeSalvaged { .. }
-            | AuditEvent::ControlSwitched { is_on: true }
-            | AuditEvent::AccountSwitched { is_enabled: false, .. }
-    )
-}
-
-/// The decisions in the audit records of one command that matter to a later salvage.
-#[derive(Default)]
-pub(crate) struct Decided {
-    /// The row keys of the [`Subject`]s that were decided.
-    subjects: Vec<[u8; 32]>,
-    has_ending: bool,
-    has_erasure: bool,
-}
-
-impl Decided {
-    pub fn note(&mut self, record: &AuditRecord) {
-        self.subjects
-            .extend(Subject::decided_by(&record.event, record.by.role).into_iter().map(Subject::row_key));
-        self.has_ending |= is_ending(&record.event);
-        self.has_erasure |=
-            matches!(record.event, AuditEvent::MachinePurged { .. } | AuditEvent::PersonForgotten { .. });
-    }
-}
-
-/// Stores the decisions of this command. A salvaged change is not a new decision, so it does not override other lost
-/// changes.
-pub(crate) fn note_decisions(context: &mut Context<'_>) -> Result<(), StateError> {
-    let Decided { subjects, has_ending, has_erasure } = std::mem::take(&mut context.decided);
-    if subjects.is_empty() && !has_ending {
-        return Ok(());
-    }
-    if !matches!(context.command.action, Action::SalvageChanges { .. }) {
+/// Stores what the command has decided about, and whether it has ended a right or erased something. A command that
+/// `is_repeating` lost changes decides nothing anew.
+pub(crate) fn note(context: &mut Context<'_>, is_repeating: bool) -> Result<(), StateError> {
+    let Decided { subjects, has_ending, has_erasure } = context.take_notes();
+    if !is_repeating {
         subjects.iter().for_each(|subject| Decision { at: context.at }.put(context.state, subject));
     }
     if has_ending {

@@ -14,7 +14,7 @@
 //! A purged key is not salvaged, unless the purge was lost too. Salvaging another key of a purged computer recreates
 //! the computer's record, so officers must purge it again.
 //!
-//! `changes` applies [all other lost changes](super).
+//! `repeat` applies [all other lost changes](super).
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
@@ -26,27 +26,23 @@ use strongroom_values::secret::Secret;
 
 use super::{AwaitedPast, Cost, HandedOver, repeat};
 use crate::callers::Operation;
-use crate::cluster::KeyringRecord;
 use crate::computers::edit::AccessEdit;
 use crate::computers::keys::{in_use, owed};
 use crate::computers::names::domain_by;
 use crate::computers::{self, MachineRecord, USERS_PER_MACHINE_MAX, basics};
 use crate::context::{ApplyError, Context, check_count};
-use crate::dispatch::Reply;
 use crate::escrow;
 use crate::filing::claims::claim_salvaged;
-use crate::filing::{capacity, copies, refile};
+use crate::filing::{KeyEvent, capacity, copies, refile};
 use crate::keys::sources::SecretRecord;
-use crate::keys::{self, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey};
+use crate::keys::{
+    self, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyringRecord, MachineKey, SEALED_PER_ENTRY_MAX_BYTES,
+};
 use crate::state::features::ReviewRecord;
 use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, StateError, StateExt as _};
 use crate::ties::assignments::{AssignedBy, Assignment, Imports};
-use crate::trail::AuditEvent;
-
-/// The maximum number of sealed bytes in one command, as for [many escrows](crate::keys::ESCROWS_PER_ENTRY_MAX_BYTES).
-pub const SALVAGED_PER_ENTRY_MAX_BYTES: usize = keys::ESCROWS_PER_ENTRY_MAX_BYTES;
 
 impl SalvagedKey {
     /// `key` with its history from `rows`, where it was found.
@@ -68,6 +64,48 @@ enum Presence {
     Missing,
     /// Another secret is stored under the id.
     Differs,
+}
+
+/// A key that the cluster lost and that was found on some disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SalvagedKey {
+    /// The key as it was, sealed under the current data key.
+    pub key: KeyRecord,
+    /// Its history, if there is any.
+    pub history: Option<KeyHistory>,
+    /// The users seen on its machine, and when.
+    pub seen: Vec<(UserName, Timestamp)>,
+    /// Its original id, if the cluster has another secret under that one now.
+    pub instead_of: Option<KeyId>,
+}
+
+/// The outcome for one salvaged key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SalvageOutcome {
+    /// The key was lost and is stored again.
+    Kept,
+    /// The key was stored already.
+    KnownBefore,
+    /// Another secret is stored under the id. Offer the key again under [`KeyId::beside`].
+    Differs,
+    /// Refused; nothing was changed.
+    Refused(Refusal),
+}
+
+/// A key, opened to be restored to its cluster.
+pub struct LostKey {
+    /// The key and its history, as stored on the disk.
+    pub found: SalvagedKey,
+    /// Its plaintext.
+    pub opened: OpenedKey,
+}
+
+/// The plaintext of a key.
+pub struct OpenedKey {
+    /// The secret.
+    pub secret: Secret,
+    /// The key package, if there is one.
+    pub package: Option<Secret>,
 }
 
 /// The ID under which to salvage a secret that was found under `id`: `id` itself, or the [alternative
@@ -125,53 +163,56 @@ pub fn salvaged(rows: &dyn Rows, key: KeyRecord) -> Result<SalvagedKey, StateErr
     Ok(SalvagedKey { seen, ..SalvagedKey::without_users(rows, key)? })
 }
 
-pub(crate) fn apply(context: &mut Context<'_>, keys: &[SalvagedKey]) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(
+    context: &mut Context<'_>,
+    keys: &[SalvagedKey],
+) -> Result<Vec<SalvageOutcome>, ApplyError> {
     context.check_role(Operation::Salvage, "bring back lost keys")?;
     check_count("keys", keys.len(), SALVAGED_PER_ENTRY_MAX)?;
     let size = |key: &KeyRecord| sealed::sealed_bytes(&key.sealed, &key.sealed_package);
     let bytes: usize = keys.iter().map(|salvaged| size(&salvaged.key)).sum();
-    if bytes > SALVAGED_PER_ENTRY_MAX_BYTES {
+    if bytes > SEALED_PER_ENTRY_MAX_BYTES {
         let expected = format!(
             "The keys are too large for one request ({bytes} bytes when encrypted; the limit is \
-             {SALVAGED_PER_ENTRY_MAX_BYTES}). Send fewer keys at once."
+             {SEALED_PER_ENTRY_MAX_BYTES}). Send fewer keys at once."
         );
         return Err(Invalid::new("keys", expected).into());
     }
     // Under an older data key, a removed node could open them, and no reseal pass would look at them again.
     let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
     if keys.iter().any(|salvaged| !salvaged.key.is_sealed_under(current)) {
-        return Ok(Reply::OldDataKey { current });
+        return Err(ApplyError::OldDataKey { current });
     }
     let mut outcomes = Vec::with_capacity(keys.len());
     for salvaged in keys {
         let machine = &salvaged.key.machine;
         if basics::resolve_and_note(context, machine, "")? != *machine {
             // The keys before this one are already stored, and are skipped when the batch is offered again.
-            return Ok(Reply::OldDataKey { current });
+            return Err(ApplyError::OldDataKey { current });
         }
         outcomes.push(
             salvage_key(context, salvaged)
                 .or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?,
         );
     }
-    Ok(Reply::Salvaged(outcomes))
+    Ok(outcomes)
 }
 
 /// Like [`apply`], for keys that an old node hands over. All are refused if they exceed the quota of old nodes.
 pub(crate) fn apply_handed_over(
     context: &mut Context<'_>,
     keys: &[SalvagedKey],
-) -> Result<Reply, ApplyError> {
+) -> Result<Vec<SalvageOutcome>, ApplyError> {
     let size = |key: &KeyRecord| 1 + sealed::sealed_bytes(&key.sealed, &key.sealed_package) as u64 / 1024;
     let cost = Cost::Records(keys.iter().map(|salvaged| size(&salvaged.key)).sum());
     let Some(quota) = HandedOver::current(context.state)?.with(cost) else {
-        return Ok(Reply::Salvaged(vec![SalvageOutcome::Refused(repeat::beyond_quota()); keys.len()]));
+        return Ok(vec![SalvageOutcome::Refused(repeat::beyond_quota()); keys.len()]);
     };
-    let (records, reply) = (context.heads.audit.sequence, apply(context, keys)?);
+    let (records, outcomes) = (context.heads.audit.sequence, apply(context, keys)?);
     if context.heads.audit.sequence > records {
         quota.put(context.state, ONLY_ROW);
     }
-    Ok(reply)
+    Ok(outcomes)
 }
 
 fn salvage_key(context: &mut Context<'_>, salvaged: &SalvagedKey) -> Result<SalvageOutcome, ApplyError> {
@@ -220,7 +261,7 @@ fn store_and_audit(context: &mut Context<'_>, salvaged: &SalvagedKey) -> Result<
     let SalvagedKey { key, instead_of, .. } = salvaged;
     store(context, salvaged)?;
     claim_salvaged(context, key)?;
-    context.audit(AuditEvent::KeySalvaged {
+    context.audit(KeyEvent::KeySalvaged {
         key_id: key.id,
         machine: key.machine.clone(),
         escrowed_at: key.escrowed_at.min(context.at),
@@ -295,46 +336,4 @@ fn note_domain(context: &mut Context<'_>, key: &KeyRecord) -> Result<(), StateEr
         basics::note_domain(context, machine, domain_by(escrowed_by, ""))?;
     }
     Ok(())
-}
-
-/// A key that the cluster lost and that was found on some disk.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SalvagedKey {
-    /// The key as it was, sealed under the current data key.
-    pub key: KeyRecord,
-    /// Its history, if there is any.
-    pub history: Option<KeyHistory>,
-    /// The users seen on its machine, and when.
-    pub seen: Vec<(UserName, Timestamp)>,
-    /// Its original id, if the cluster has another secret under that one now.
-    pub instead_of: Option<KeyId>,
-}
-
-/// The outcome for one salvaged key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SalvageOutcome {
-    /// The key was lost and is stored again.
-    Kept,
-    /// The key was stored already.
-    KnownBefore,
-    /// Another secret is stored under the id. Offer the key again under [`KeyId::beside`].
-    Differs,
-    /// Refused; nothing was changed.
-    Refused(Refusal),
-}
-
-/// A key, opened to be restored to its cluster.
-pub struct LostKey {
-    /// The key and its history, as stored on the disk.
-    pub found: SalvagedKey,
-    /// Its plaintext.
-    pub opened: OpenedKey,
-}
-
-/// The plaintext of a key.
-pub struct OpenedKey {
-    /// The secret.
-    pub secret: Secret,
-    /// The key package, if there is one.
-    pub package: Option<Secret>,
 }

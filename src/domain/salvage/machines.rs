@@ -8,8 +8,10 @@ use strongroom_values::ids::{KeyId, MachineId, Role, Timestamp};
 
 use super::moves::MoveReader;
 use super::{Change, KEY_MOVED, KEYS_IN_USE, KEYS_PER_CHANGE_MAX, LostChange};
+use crate::audit;
 use crate::audit::decisions::Subject;
-use crate::audit::{self, AuditRecord};
+use crate::backups::BackupEvent;
+use crate::computers::ComputerEvent;
 use crate::computers::keys::in_use;
 use crate::computers::life::RetiredBy;
 use crate::computers::names::{NamedMachine, domain_of, resolve};
@@ -23,6 +25,7 @@ use crate::ties::account::Account;
 use crate::ties::assignments::Assignment;
 use crate::ties::suspension::Suspension;
 use crate::trail::AuditEvent;
+use crate::trail::AuditRecord;
 
 /// For each computer ID, the time and chain head of the last audit record of one kind.
 type LastRecords = BTreeMap<MachineId, (Timestamp, ChainHead)>;
@@ -59,22 +62,26 @@ impl MachineReader {
 
     /// Notes the next `record` of the trail.
     pub fn note(&mut self, record: &AuditRecord) {
-        if let AuditEvent::MachinesJoined { name, machine } | AuditEvent::MachineRenamed { name, machine } =
-            &record.event
+        if let AuditEvent::Computers(ComputerEvent::MachinesJoined { name, machine })
+        | AuditEvent::Computers(ComputerEvent::MachineRenamed { name, machine }) = &record.event
         {
             let mut ids = self.former_ids.remove(name).unwrap_or_default();
             ids.insert(name.clone(), (record.at, record.head()));
             self.former_ids.entry(machine.clone()).or_default().extend(ids);
         }
-        if matches!(&record.event, AuditEvent::ChangeSalvaged { kind, .. } if [KEY_MOVED,  KEYS_IN_USE].contains(&kind.as_str()))
+        if matches!(&record.event, AuditEvent::Backups(BackupEvent::ChangeSalvaged { kind, .. }) if [KEY_MOVED,  KEYS_IN_USE].contains(&kind.as_str()))
         {
             self.last_protection = Some((record.at, record.head()));
         }
         let (records, id) = match &record.event {
-            AuditEvent::MachineLost { machine, .. } => (&mut self.losses, machine),
-            AuditEvent::MachineRetired { machine, .. } => (&mut self.retirements, machine),
-            AuditEvent::MachineReactivated { machine } => (&mut self.reactivations, machine),
-            AuditEvent::MachinesJoined { name, .. } => (&mut self.merges, name),
+            AuditEvent::Computers(ComputerEvent::MachineLost { machine, .. }) => (&mut self.losses, machine),
+            AuditEvent::Computers(ComputerEvent::MachineRetired { machine, .. }) => {
+                (&mut self.retirements, machine)
+            }
+            AuditEvent::Computers(ComputerEvent::MachineReactivated { machine }) => {
+                (&mut self.reactivations, machine)
+            }
+            AuditEvent::Computers(ComputerEvent::MachinesJoined { name, .. }) => (&mut self.merges, name),
             _ => return,
         };
         records.insert(id.clone(), (record.at, record.head()));

@@ -12,9 +12,11 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `keys`, `unapplied` | bring back keys, from a state or from log entries that were never applied |
 //! | `read`, `machines`, `moves` | find the changes in a state: in its audit trail, and in the rows of its computers |
+//! | `repeat` | applies those changes |
 //! | `needs` | the need for approval of a lost key |
-//! | `decisions` | what the cluster remembers, so that no change is applied twice or overrides a later decision |
+//! | `decisions` | what the cluster remembers for a salvage, and the quota of old nodes |
 //! | `revealers` | who can get a key from a state |
 
 pub(crate) mod decisions;
@@ -39,7 +41,7 @@ use strongroom_values::ids::{
 use strongroom_values::sealed::Fingerprint;
 
 pub(crate) use self::decisions::Cost;
-pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
+pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota};
 pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};

@@ -6,12 +6,14 @@ use std::collections::BTreeMap;
 use strongroom_values::ids::{KeyId, MachineId};
 
 use super::{Change, LostChange};
-use crate::audit::AuditRecord;
+use crate::computers::ComputerEvent;
 use crate::computers::names::resolve;
+use crate::filing::KeyEvent;
 use crate::keys;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::state::{Rows, StateError};
 use crate::trail::AuditEvent;
+use crate::trail::AuditRecord;
 
 /// The change that took the key `stored` out of use, if it is still disputed or withdrawn. The cluster may have the key
 /// under `key_id`.
@@ -55,7 +57,7 @@ impl MoveReader {
         was_called: impl Fn(&MachineId, &MachineId) -> bool,
     ) -> Result<Vec<LostChange>, StateError> {
         match &record.event {
-            AuditEvent::KeyMoved { key_id, machine, from_key_id, from_machine, .. }
+            AuditEvent::Keys(KeyEvent::KeyMoved { key_id, machine, from_key_id, from_machine, .. })
                 if key_id == from_key_id || has_copy_elsewhere(rows, *key_id, *from_key_id)? =>
             {
                 if let Some(moves) = self.deferred.get_mut(machine) {
@@ -76,14 +78,15 @@ impl MoveReader {
                 }
                 self.deferred.entry(from_machine.clone()).or_default().insert(*from_key_id, lost);
             }
-            AuditEvent::MachineRenamed { name, machine } | AuditEvent::MachinesJoined { name, machine } => {
+            AuditEvent::Computers(ComputerEvent::MachineRenamed { name, machine })
+            | AuditEvent::Computers(ComputerEvent::MachinesJoined { name, machine }) => {
                 let Some(moves) = self.deferred.remove(name) else { return Ok(Vec::new()) };
                 if resolve(rows, name, "")?.id() != resolve(rows, machine, "")?.id() {
                     return Ok(moves.into_values().collect());
                 }
                 self.deferred.entry(machine.clone()).or_default().extend(moves);
             }
-            AuditEvent::MachinePurged { machine, .. } => {
+            AuditEvent::Computers(ComputerEvent::MachinePurged { machine, .. }) => {
                 return Ok(self.deferred.remove(machine).unwrap_or_default().into_values().collect());
             }
             _ => {}

@@ -15,24 +15,38 @@ use uuid::Uuid;
 
 use super::machines::{MachineReader, first_seen};
 use super::{Change, LostChange, RETURNED_PART_BYTES, moves};
+use crate::approvals::ApprovalEvent;
+use crate::audit;
 use crate::audit::decisions::Subject;
-use crate::audit::{self, AuditRecord};
+use crate::backups::BackupEvent;
 use crate::callers::invitee::{Invitee, is_meant};
+use crate::cluster::ClusterEvent;
 use crate::cluster::recipients::OfflineRecipients;
+use crate::compliance::ComplianceEvent;
+use crate::computers::ComputerEvent;
 use crate::computers::devices::TrustLevel;
 use crate::computers::devices::enrolled::DeviceRecord;
 use crate::computers::names::resolve;
 use crate::computers::{self, MachineAccess};
+use crate::enrolment::EnrolmentEvent;
+use crate::filing::KeyEvent;
+use crate::import_log::ImportEvent;
 use crate::import_log::undos::lost_undo;
 use crate::people::Person;
+use crate::people::PersonEvent;
 use crate::people::departures::left_at;
 use crate::people::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::people::leavers::{Disabled, FormerHolder, is_staff_disabled};
 use crate::people::sessions::SessionGeneration;
+use crate::policy::PolicyEvent;
+use crate::reveals::RevealEvent;
 use crate::reveals::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
+use crate::revocation::RevocationEvent;
 use crate::revocation::{ListPart, ListRecord};
 use crate::state::{Rows, RowsExt as _, StateError};
+use crate::ties::TieEvent;
 use crate::trail::AuditEvent;
+use crate::trail::AuditRecord;
 use crate::{approvals, cluster, compliance, keys, policy};
 
 /// The number of rows that are read at once.
@@ -145,7 +159,9 @@ pub fn of_unapplied(
         && let Some(last) = page.last()
     {
         after = last.sequence;
-        has_list |= page.iter().any(|record| matches!(record.event, AuditEvent::RevocationListStored { .. }));
+        has_list |= page.iter().any(|record| {
+            matches!(record.event, AuditEvent::Revocation(RevocationEvent::RevocationListStored { .. }))
+        });
         changes.extend(of_records(rows, page, &mut reader)?);
     }
     for access in machines {
@@ -217,7 +233,11 @@ fn of_records(
     reader: &mut MachineReader,
 ) -> Result<Vec<LostChange>, StateError> {
     let is_about_profiles = |record: &AuditRecord| {
-        matches!(record.event, AuditEvent::AccessRevoked { .. } | AuditEvent::InvitationUsed { .. })
+        matches!(
+            record.event,
+            AuditEvent::People(PersonEvent::AccessRevoked { .. })
+                | AuditEvent::People(PersonEvent::InvitationUsed { .. })
+        )
     };
     let profiles =
         rows.rows(&[], None, if records.iter().any(is_about_profiles) { PROFILES_MAX } else { 0 })?;
@@ -226,19 +246,24 @@ fn of_records(
         reader.note(&record);
         changes.extend(reader.moves(rows, &record)?);
         let change = match &record.event {
-            AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. } => {
+            AuditEvent::Reveals(RevealEvent::Reveal { .. })
+            | AuditEvent::Reveals(RevealEvent::RevealReconciled { .. }) => {
                 journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
             }
-            AuditEvent::PersonReleased { name, names, machines } => {
+            AuditEvent::People(PersonEvent::PersonReleased { name, names, machines }) => {
                 changes.extend(of_release(rows, &record, (name, names), *machines > 0)?);
                 continue;
             }
-            AuditEvent::ControlSwitched { is_on: true } => {
+            AuditEvent::Approvals(ApprovalEvent::ControlSwitched { is_on: true }) => {
                 approvals::is_on(rows)?.then_some(Change::ControlSwitchedOn)
             }
-            AuditEvent::AccountSwitched { name, is_enabled: false } => of_disabled_account(rows, name)?,
+            AuditEvent::People(PersonEvent::AccountSwitched { name, is_enabled: false }) => {
+                of_disabled_account(rows, name)?
+            }
             // The source salvaged this undo itself, and it may not have been repeated there.
-            AuditEvent::ChangeSalvaged { kind, about, .. } if kind == super::IMPORT_UNDONE => {
+            AuditEvent::Backups(BackupEvent::ChangeSalvaged { kind, about, .. })
+                if kind == super::IMPORT_UNDONE =>
+            {
                 match about.parse().map(RequestId) {
                     Ok(import) => lost_undo(rows, import)?.map(|_| Change::ImportUndone { import }),
                     Err(_) => None,
@@ -284,7 +309,7 @@ fn of_release(
     // someone else may have received the name since.
     let next = AuditRecord::after(rows, record.sequence, 1)?.pop();
     let (at, by) = match next.filter(|next| next.position == record.position).map(|next| next.event) {
-        Some(AuditEvent::ChangeSalvaged { made_at, made_by, .. }) => (made_at, made_by),
+        Some(AuditEvent::Backups(BackupEvent::ChangeSalvaged { made_at, made_by, .. })) => (made_at, made_by),
         _ => (record.at, Some(record.by.clone())),
     };
     for name in names {
@@ -307,53 +332,61 @@ fn of_event(
     use AuditEvent::*;
     let access = |machine: &MachineId| computers::access(rows, &resolve(rows, machine, "")?.id());
     Ok(match event.clone() {
-        ApprovalUsed { approval, .. } => Some(Change::ApprovalUsed { approval }),
-        RotationRequested { machine, to_rotate } | UserRemoved { machine, to_rotate, .. } => {
+        Reveals(RevealEvent::ApprovalUsed { approval, .. }) => Some(Change::ApprovalUsed { approval }),
+        Keys(KeyEvent::RotationRequested { machine, to_rotate })
+        | Ties(TieEvent::UserRemoved { machine, to_rotate, .. }) => {
             Some(Change::RotationDue { machine, keys: to_rotate })
         }
-        DeviceEnrolled { machine, public_key, denied: None, .. }
-        | ComputerEnrolled { machine, public_key, denied: None, .. } => {
+        Enrolment(EnrolmentEvent::DeviceEnrolled { machine, public_key, denied: None, .. })
+        | Enrolment(EnrolmentEvent::ComputerEnrolled { machine, public_key, denied: None, .. }) => {
             let mut devices = DeviceRecord::all_named(rows, &machine)?.into_iter();
             let device = devices
                 .find(|device| HEXLOWER.encode(&device.public_key) == public_key && device.enrolled_at <= at);
             device.map(|device| of_device(rows, device)).transpose()?
         }
-        DeviceRevoked { machine } => match DeviceRecord::all_named(rows, &machine)?.as_slice() {
-            [only] if only.is_revoked && only.enrolled_at <= at => Some(of_device(rows, only.clone())?),
-            // One of several devices was rejected, which is reported as a separate change.
-            devices if devices.iter().any(|device| !device.is_revoked && device.enrolled_at < at) => None,
-            _ => Some(Change::DeviceRevoked { machine }),
-        },
-        DeviceSettled { machine, device, accepted: false } => access(&machine)?
+        Enrolment(EnrolmentEvent::DeviceRevoked { machine }) => {
+            match DeviceRecord::all_named(rows, &machine)?.as_slice() {
+                [only] if only.is_revoked && only.enrolled_at <= at => Some(of_device(rows, only.clone())?),
+                // One of several devices was rejected, which is reported as a separate change.
+                devices if devices.iter().any(|device| !device.is_revoked && device.enrolled_at < at) => None,
+                _ => Some(Change::DeviceRevoked { machine }),
+            }
+        }
+        Computers(ComputerEvent::DeviceSettled { machine, device, accepted: false }) => access(&machine)?
             .filter(|access| access.device(device).is_none_or(|entry| entry.standing == TrustLevel::Rejected))
             .map(|_| Change::DeviceRejected { machine, device }),
-        EnrolmentKeyRevoked { enrolment_key: id, with_devices } => {
+        Enrolment(EnrolmentEvent::EnrolmentKeyRevoked { enrolment_key: id, with_devices }) => {
             Some(Change::EnrolmentKeyRevoked { id, with_devices })
         }
-        AccessRevoked { name, .. } => Some(match name.strip_prefix("node ").and_then(|id| id.parse().ok()) {
-            Some(id) => Change::NodeRevoked { id },
-            None => {
-                let matching = profiles.iter().filter(|profile| is_meant(&profile.name, &name));
-                let spared = matching.map(ProfileRecord::id).take(SPARED_MAX).collect();
-                Change::PersonRevoked { name, spared }
-            }
-        }),
-        InvitationUsed { invitation, invitee: Invitee::Person { .. }, .. } => profiles
+        People(PersonEvent::AccessRevoked { name, .. }) => {
+            Some(match name.strip_prefix("node ").and_then(|id| id.parse().ok()) {
+                Some(id) => Change::NodeRevoked { id },
+                None => {
+                    let matching = profiles.iter().filter(|profile| is_meant(&profile.name, &name));
+                    let spared = matching.map(ProfileRecord::id).take(SPARED_MAX).collect();
+                    Change::PersonRevoked { name, spared }
+                }
+            })
+        }
+        People(PersonEvent::InvitationUsed { invitation, invitee: Invitee::Person { .. }, .. }) => profiles
             .iter()
             .find(|profile| profile.invitation == invitation)
             .map(|profile| Change::ProfileReplaced(Box::new(profile.clone()))),
-        InvitationWithdrawn { invitation: id } => Some(Change::InvitationWithdrawn { id }),
-        NodeRemoved { node: id } => Some(Change::NodeRemoved { id }),
-        RecipientRemoved { recipient, .. } => (!OfflineRecipients::in_use(rows)?.contains(&recipient))
-            .then_some(Change::RecipientRemoved { recipient }),
-        PersonForgotten { name, .. } => Some(Change::PersonForgotten { name }),
-        MachineLost { machine, .. } => access(&machine)?
+        People(PersonEvent::InvitationWithdrawn { invitation: id }) => {
+            Some(Change::InvitationWithdrawn { id })
+        }
+        Cluster(ClusterEvent::NodeRemoved { node: id }) => Some(Change::NodeRemoved { id }),
+        Cluster(ClusterEvent::RecipientRemoved { recipient, .. }) => (!OfflineRecipients::in_use(rows)?
+            .contains(&recipient))
+        .then_some(Change::RecipientRemoved { recipient }),
+        People(PersonEvent::PersonForgotten { name, .. }) => Some(Change::PersonForgotten { name }),
+        Computers(ComputerEvent::MachineLost { machine, .. }) => access(&machine)?
             .and_then(|access| access.life.loss)
             .map(|loss| Change::MachineLost { machine, loss }),
-        MachineRetired { machine, cause, reason } => access(&machine)?
+        Computers(ComputerEvent::MachineRetired { machine, cause, reason }) => access(&machine)?
             .filter(|access| access.life.retirement().is_some())
             .map(|_| Change::MachineRetired { machine, cause, reason }),
-        MachinePurged { machine, keys: purged, .. } => {
+        Computers(ComputerEvent::MachinePurged { machine, keys: purged, .. }) => {
             // Leave out keys that a device has escrowed again since the purge.
             let mut keys = Vec::new();
             for id in purged.into_iter().take(super::KEYS_PER_CHANGE_MAX) {
@@ -361,19 +394,21 @@ fn of_event(
             }
             Some(Change::MachinePurged { machine, keys })
         }
-        KeyStateChanged { key_id, state, reason, .. } if state.is_disputed_or_withdrawn() => {
+        Keys(KeyEvent::KeyStateChanged { key_id, state, reason, .. }) if state.is_disputed_or_withdrawn() => {
             moves::out_of_use(rows, (key_id, key_id), reason)?
         }
-        KeyMoved { key_id, from_key_id, .. } if key_id != from_key_id => {
+        Keys(KeyEvent::KeyMoved { key_id, from_key_id, .. }) if key_id != from_key_id => {
             moves::out_of_use(rows, (key_id, from_key_id), "another secret has its id".to_owned())?
         }
-        ImportUndone { import } => Some(Change::ImportUndone { import }),
-        PolicySet { version, policy } => {
+        Imports(ImportEvent::ImportUndone { import }) => Some(Change::ImportUndone { import }),
+        Policy(PolicyEvent::PolicySet { version, policy }) => {
             (policy::policy_version(rows)? == version).then_some(Change::PolicySet { policy })
         }
-        CompliancePolicySet { version, policy } => compliance::compliance_policy_record(rows)?
-            .filter(|record| record.version == version)
-            .map(|_| Change::CompliancePolicySet { policy }),
+        Compliance(ComplianceEvent::CompliancePolicySet { version, policy }) => {
+            compliance::compliance_policy_record(rows)?
+                .filter(|record| record.version == version)
+                .map(|_| Change::CompliancePolicySet { policy })
+        }
         _ => None,
     })
 }
@@ -390,20 +425,22 @@ fn journal_entry(record: AuditRecord) -> Option<JournalEntry> {
     let id = uuid::Builder::from_custom_bytes(*half).into_uuid();
     let AuditRecord { sequence, previous, at, by, source, position, event, .. } = record;
     let reveal = match event {
-        AuditEvent::RevealReconciled { reveal, .. } => *reveal,
-        AuditEvent::Reveal { key_id, machine, user, reason, denied } => DegradedReveal {
-            request: RequestId(id),
-            at,
-            by,
-            source,
-            key_id,
-            machine,
-            user,
-            reason,
-            denied: denied.map(Refusal::Denied),
-            approval: None,
-            knowledge: Knowledge { position, quorum_age_ms: Some(0), policy_version: 0 },
-        },
+        AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) => *reveal,
+        AuditEvent::Reveals(RevealEvent::Reveal { key_id, machine, user, reason, denied }) => {
+            DegradedReveal {
+                request: RequestId(id),
+                at,
+                by,
+                source,
+                key_id,
+                machine,
+                user,
+                reason,
+                denied: denied.map(Refusal::Denied),
+                approval: None,
+                knowledge: Knowledge { position, quorum_age_ms: Some(0), policy_version: 0 },
+            }
+        }
         _ => return None,
     };
     let place = JournalPlace { journal: Uuid::from_bytes(id.into_bytes()), sequence };

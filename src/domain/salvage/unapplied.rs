@@ -18,11 +18,10 @@ use strongroom_values::tally::DAY_MS;
 use super::keys::{SalvagedKey, missing};
 use crate::audit;
 use crate::callers::Operation;
-use crate::cluster::KeyringRecord;
 use crate::computers::names::speaks_for;
 use crate::computers::{self, MachineAccess};
 use crate::keys::sources::{KeySources, SecretRecord};
-use crate::keys::{self, KeyRecord};
+use crate::keys::{self, KeyRecord, KeyringRecord};
 use crate::state::{Rows, StateError};
 
 /// The keys found in unapplied entries, and the keyrings that may decrypt them.

@@ -399,10 +399,10 @@ impl KeySearch<'_> {
 
 #[cfg(test)]
 mod tests {
-use crate::dispatch::{Action, Reply};
-use crate::escrow::Escrow;
-use crate::testing::{TestReplica, escrow, machine};
-use super::*;
+    use super::*;
+    use crate::dispatch::{Action, Reply};
+    use crate::escrow::Escrow;
+    use crate::testing::{TestReplica, escrow, machine};
 
     #[test]
     fn doubtful_keys_come_last_and_push_no_real_key_out() {

@@ -3,10 +3,10 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | [`term`] | the typed text, and what it can mean |
-//! | `names` | the names by which a machine is found |
+//! | `find`, `user_filter` | keys by their id, their machine or their user |
+//! | `term` | the typed text, and what it can mean |
 //! | `list` | all matches at once, for the list of computers |
-//! | [`summary`] | what a result says about a machine, and why it has no key |
+//! | `summary` | what a result says about a machine, and why it has no key |
 //!
 //! Every candidate is checked against the rows, and every key comes from [`find_at`]. So a search shows no key
 //! that `find` would hide.

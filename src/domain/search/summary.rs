@@ -71,7 +71,7 @@ impl MachineSummary {
             description.name.clear();
         }
 
-        let stored = all_keys_of(rows, machine)?;
+        let stored = all_keys_of(rows, &machine.id)?;
         let keys: Vec<_> =
             stored.iter().filter_map(|known| KeyFacts::of(&known.key, known.key.state)).collect();
         // Whether a key opens a volume depends on neither the policy nor an exemption.

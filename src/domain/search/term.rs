@@ -9,13 +9,10 @@ use strongroom_values::typed::{composed, hex_digit, is_separator, letters, lower
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
-use crate::reports::kept::needle::{Field, Needle, fold};
+use crate::reports::kept::needle::{Field, Needle, PART_MIN_BYTES, fold};
 
 /// Longest text, in characters.
 pub const TERM_MAX_CHARS: usize = 256;
-/// Shortest part that is found inside a name, in bytes: three Latin letters, or one Japanese character. A shorter one would
-/// be in most names, so it finds only the machines whose names begin with it.
-pub const PART_MIN_BYTES: usize = 3;
 /// Digits of a whole key id.
 const KEY_ID_DIGITS: usize = 32;
 const HEX_DIGITS: &str = "0123456789abcdef";

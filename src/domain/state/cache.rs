@@ -191,14 +191,14 @@ impl<S: DerefMut<Target: State>> State for Cached<S> {
 
 #[cfg(test)]
 mod tests {
-use strongroom_values::ids::{Role, Timestamp};
+    use strongroom_values::ids::{Role, Timestamp};
 
-use crate::computers::{MachineRecord, UserMachine};
-use crate::policy::{PolicyRecord, self};
-use crate::state::memory::{Memory, rows_read};
-use crate::state::{RowsExt as _, StateExt as _};
-use crate::testing::identity;
-use super::*;
+    use super::*;
+    use crate::computers::{MachineRecord, UserMachine};
+    use crate::policy::{self, PolicyRecord};
+    use crate::state::memory::{Memory, rows_read};
+    use crate::state::{RowsExt as _, StateExt as _};
+    use crate::testing::identity;
 
     fn machine(name: &str, at: u64) -> MachineRecord {
         MachineRecord::first_heard_of(name.parse().unwrap(), Timestamp(at))

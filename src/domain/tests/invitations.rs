@@ -4,21 +4,22 @@ use strongroom_values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, R
 use strongroom_values::refusal::Refusal;
 use uuid::Uuid;
 
-use crate::audit::AuditRecord;
 use crate::backups::commands::BackupAction;
 use crate::backups::{BackupPoint, RestoreCluster};
 use crate::callers::invitee::{Invitee, Seat};
 use crate::callers::source::Credential;
-use crate::cluster::KeyringRecord;
+use crate::cluster::ClusterEvent;
 use crate::cluster::members::{AdmitNode, RemoveNode};
 use crate::corrections::Correction;
 use crate::dispatch::{AccessAction, Action, Command, Reply};
+use crate::keys::KeyringRecord;
+use crate::people::PersonEvent;
 use crate::people::invitations::{
     INVITATIONS_MAX, InvitationAction, InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
 };
 use crate::state::{self, RowsExt as _};
 use crate::testing::{TestReplica, command, day, escrow, identity, keyring, node, reveal};
-use crate::trail::AuditEvent;
+use crate::trail::{AuditEvent, AuditRecord};
 
 fn id(number: u128) -> RequestId {
     RequestId(Uuid::from_u128(number))
@@ -130,9 +131,15 @@ fn a_token_makes_one_profile_and_one_record_however_often_it_is_sent() {
     }
     assert_refused(cluster.redeem(1, 8), "has already been used");
     assert_eq!(cluster.profiles(), [("hanna".to_owned(), vec![Role::Helpdesk, Role::Auditor])]);
-    let used =
-        AuditEvent::InvitationUsed { invitation: id(1), invitee, invited_by: officer("ann"), node: None };
-    assert!(matches!(&cluster.events()[before..], [AuditEvent::Invited { .. }, last] if *last == used));
+    let used = AuditEvent::People(PersonEvent::InvitationUsed {
+        invitation: id(1),
+        invitee,
+        invited_by: officer("ann"),
+        node: None,
+    });
+    assert!(
+        matches!(&cluster.events()[before..], [AuditEvent::People(PersonEvent::Invited { .. }), last] if *last == used)
+    );
 
     // Another token changes the roles of a profile, and never its name.
     cluster.invite(officer("ann"), 2, person("bob", &[Role::Officer])).unwrap();
@@ -443,5 +450,5 @@ fn only_a_member_gives_the_cluster_a_ca_and_only_in_the_next_keyring() {
     cluster.send(member(), adopt(3)).unwrap_err();
     cluster.send(member(), adopt(2)).unwrap();
     assert_eq!(cluster.replica.state.all::<KeyringRecord>().unwrap(), [keyring(2)]);
-    assert_eq!(cluster.events().pop(), Some(AuditEvent::AuthorityAdopted));
+    assert_eq!(cluster.events().pop(), Some(AuditEvent::Cluster(ClusterEvent::AuthorityAdopted)));
 }

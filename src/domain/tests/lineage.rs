@@ -7,10 +7,11 @@ use uuid::Uuid;
 use crate::backups::commands::BackupAction;
 use crate::backups::recover::RecoverCluster;
 use crate::backups::{BackupPoint, RestoreCluster};
+use crate::cluster;
 use crate::cluster::lineage::{Lineage, may_represent_related_cluster};
 use crate::cluster::members::{AdmitNode, RemoveNode};
-use crate::cluster::{self, KeyringRecord};
 use crate::dispatch::{Action, Reply};
+use crate::keys::KeyringRecord;
 use crate::testing::{TestReplica, keyring, node};
 
 /// Applies the action that `make` builds around the next keyring, at a time of its own.

@@ -2,11 +2,13 @@
 
 use strongroom_values::ids::{LogPosition, NodeId, Role};
 
-use crate::audit::{self, AuditRecord};
+use crate::audit;
 use crate::cluster::members::{AdmitNode, NodePlace, RemoveNode};
-use crate::cluster::{self, KeyringRecord, NodeRecord};
+use crate::cluster::{self, NodeRecord};
 use crate::dispatch::{Action, Command, Reply};
+use crate::keys::KeyringRecord;
 use crate::testing::{SameBytes, TestReplica, command, keyring, node, reveal};
+use crate::trail::AuditRecord;
 
 impl TestReplica {
     fn move_node(&mut self, request: u128, role: Role, node: NodeId, peer_address: &str) -> Reply {
@@ -24,7 +26,7 @@ fn a_move_changes_only_the_place_and_is_audited_once() {
     let audited = audit::heads(&replica.state).unwrap().audit.sequence;
     // The same place under another request, and then a late retry of the first request.
     for (request, address) in [(1, "new:1"), (2, "new:1"), (3, "new:2"), (1, "new:1")] {
-        assert_eq!(replica.move_node(request, Role::Node, 1, address), Reply::Noted);
+        assert_eq!(replica.move_node(request, Role::Node, 1, address), Reply::Done);
     }
     let [peer_address, api_address, zone] = ["new:2", "new:7420", "east"].map(str::to_owned);
     assert_eq!(
@@ -51,7 +53,7 @@ fn only_a_node_moves_a_member() {
             Role::Operator,
             Action::RemoveNode(RemoveNode { node: 2, keyring, journal_missing_since: None })
         ),
-        Reply::NodeRemoved
+        Reply::Done
     );
     let before = cluster::nodes(&replica.state).unwrap();
     for (request, role, id, address) in [

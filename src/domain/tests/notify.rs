@@ -3,13 +3,15 @@
 use strongroom_values::ids::{Role, Timestamp};
 use strongroom_values::refusal::Refusal;
 
-use crate::audit::{self, AuditRecord};
+use crate::audit;
 use crate::dispatch::{Action, Reply};
 use crate::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord};
+use crate::people::PersonEvent;
 use crate::people::sessions::{NoteSignIn, SIGN_INS_PER_HOUR_MAX, SignInWay};
 use crate::testing::{TestReplica, command, day};
 use crate::trail::AuditEvent;
-use crate::trail::event::is_event;
+use crate::trail::AuditRecord;
+use crate::trail::is_event;
 
 fn register(name: &str) -> Action {
     Action::Notify(NotifyAction::Register(name.to_owned()))
@@ -46,7 +48,7 @@ fn a_receiver_begins_at_the_newest_record_and_only_moves_forward_without_a_recor
     assert_eq!(replica.siem().unwrap().position, began);
     for action in [advance(began + 2, 1), advance(began + 2, 1), advance(began + 1, 5), advance(began + 3, 2)]
     {
-        assert_eq!(replica.apply(Role::Node, action), Reply::Noted);
+        assert_eq!(replica.apply(Role::Node, action), Reply::Done);
     }
     assert!(matches!(replica.apply(Role::Node, advance(began + 4, 0)), Reply::Refused(_)));
     let siem = replica.siem().unwrap();
@@ -65,11 +67,11 @@ fn only_nodes_move_a_receiver_and_forgetting_one_is_audited_once() {
         assert!(matches!(replica.apply(role, action), Reply::Refused(Refusal::Denied(_))), "{role}");
     }
     let (before, forgetting) = (replica.newest_record(), command(900, Role::Operator, forget()));
-    assert_eq!(replica.again(&forgetting), Reply::Noted);
+    assert_eq!(replica.again(&forgetting), Reply::Done);
     replica.apply(Role::Node, advance(before + 1, 0));
     assert_eq!(replica.siem(), None, "a late command does not bring it back");
     replica.apply(Role::Node, register("siem"));
-    assert_eq!(replica.again(&forgetting), Reply::Noted);
+    assert_eq!(replica.again(&forgetting), Reply::Done);
     assert_eq!((replica.siem().unwrap().position, replica.newest_record()), (before + 1, before + 1));
 }
 
@@ -77,7 +79,7 @@ fn only_nodes_move_a_receiver_and_forgetting_one_is_audited_once() {
 fn receivers_are_bounded() {
     let mut replica = TestReplica::new();
     let kept =
-        (0..=RECEIVERS_MAX).filter(|n| replica.apply(Role::Node, register(&format!("r{n}"))) == Reply::Noted);
+        (0..=RECEIVERS_MAX).filter(|n| replica.apply(Role::Node, register(&format!("r{n}"))) == Reply::Done);
     assert_eq!(kept.count(), RECEIVERS_MAX);
 }
 
@@ -93,7 +95,7 @@ fn sign_ins_cannot_flood_the_trail_and_a_retry_leaves_one_record() {
     replica.apply_at(Role::Auditor, day(1), sign_in());
     let records = AuditRecord::after(&replica.state, before + SIGN_INS_PER_HOUR_MAX - 1, 100).unwrap();
     let counts = records.iter().filter_map(|record| match record.event {
-        AuditEvent::SignedIn { over_limit, .. } => Some(over_limit),
+        AuditEvent::People(PersonEvent::SignedIn { over_limit, .. }) => Some(over_limit),
         _ => None,
     });
     assert_eq!(counts.collect::<Vec<_>>(), [0, 1, 10, 100, 150]);
@@ -113,6 +115,9 @@ fn the_record_of_a_sign_in_names_its_way() {
         let (roles, at, before) = (vec![Role::Auditor], Timestamp(1), replica.newest_record());
         replica.apply(Role::Auditor, Action::NoteSignIn(NoteSignIn { way, roles: roles.clone(), at }));
         let event = AuditRecord::after(&replica.state, before, 1).unwrap().remove(0).event;
-        assert_eq!(event, AuditEvent::SignedIn { way, roles, signed_in_at: at, over_limit: 0 });
+        assert_eq!(
+            event,
+            AuditEvent::People(PersonEvent::SignedIn { way, roles, signed_in_at: at, over_limit: 0 })
+        );
     }
 }

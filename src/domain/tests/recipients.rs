@@ -7,9 +7,10 @@ use uuid::Uuid;
 
 use crate::backups::commands::BackupAction;
 use crate::backups::{BackupPoint, RestoreCluster};
+use crate::cluster;
 use crate::cluster::recipients::{OFFLINE_RECIPIENTS_MAX, OfflineRecipients, RecipientChange};
-use crate::cluster::{self, KeyringRecord};
 use crate::dispatch::{Action, Command, Reply};
+use crate::keys::KeyringRecord;
 use crate::testing::{TestReplica, command, identity, keyring, node};
 
 fn add(recipient: &str, keyring: Option<KeyringRecord>) -> Action {
@@ -48,13 +49,13 @@ fn a_recipient_needs_two_people_within_a_week_and_a_keyring_that_follows() {
     let mut replica = TestReplica::new();
     // The same person in another spelling, and another one too late.
     for (name, day) in [("ann", 1), ("ANN", 2), ("bob", 8)] {
-        assert_eq!(replica.by_officer(name, day, add("age1new", Some(keyring(2)))), Reply::RecipientsChanged);
+        assert_eq!(replica.by_officer(name, day, add("age1new", Some(keyring(2)))), Reply::Done);
         assert_eq!(replica.in_use(), ["age1offline"], "{name}");
         assert_eq!(cluster::keyring(&replica.state).unwrap(), Some(keyring(1)));
     }
     assert_eq!(replica.by_officer("ann", 9, add("age1new", None)), Reply::Unfinished);
     assert!(is_conflict(&replica.by_officer("ann", 9, add("age1new", Some(keyring(3))))));
-    assert_eq!(replica.by_officer("ann", 9, add("age1new", Some(keyring(2)))), Reply::RecipientsChanged);
+    assert_eq!(replica.by_officer("ann", 9, add("age1new", Some(keyring(2)))), Reply::Done);
     assert_eq!(replica.in_use(), ["age1offline", "age1new"]);
     // This keyring was sealed before the change, and lacks the new recipient.
     assert!(is_conflict(&replica.apply(Role::Operator, Action::RotateKeyring(rotated(2)))));
@@ -73,9 +74,9 @@ fn a_removal_rotates_once_however_often_it_is_sent_and_leaves_one_recipient() {
     assert!(is_conflict(&replica.by_officer("ann", 1, remove(&["age1offline"], Some(keyring(3))))));
     for (keyring, reply) in [
         (None, Reply::Unfinished),
-        (Some(rotated(3)), Reply::RecipientsChanged),
-        (None, Reply::RecipientsChanged),
-        (Some(rotated(4)), Reply::RecipientsChanged),
+        (Some(rotated(3)), Reply::Done),
+        (None, Reply::Done),
+        (Some(rotated(4)), Reply::Done),
     ] {
         assert_eq!(replica.again(&command(900, Role::Officer, remove(&["age1offline"], keyring))), reply);
     }
@@ -94,12 +95,8 @@ fn a_request_ends_when_it_is_withdrawn_and_with_a_restore() {
     ] {
         let mut replica = TestReplica::new();
         replica.by_officer("ann", 1, add("age1new", None));
-        assert!(matches!(replica.apply(role, end), Reply::RecipientsChanged | Reply::BackupRecorded));
-        assert_eq!(
-            replica.by_officer("bob", 1, add("age1new", None)),
-            Reply::RecipientsChanged,
-            "a new request"
-        );
+        assert_eq!(replica.apply(role, end), Reply::Done);
+        assert_eq!(replica.by_officer("bob", 1, add("age1new", None)), Reply::Done, "a new request");
         assert_eq!(replica.in_use(), ["age1offline"]);
     }
 }

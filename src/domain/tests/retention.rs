@@ -7,17 +7,16 @@ use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::DAY_MS;
 
 use crate::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, GRACE_DAYS};
-use crate::audit::{self, AuditRecord};
 use crate::backups::commands::BackupAction;
 use crate::backups::{BackupPoint, RestoreCluster};
-use crate::cluster::KeyringRecord;
 use crate::dispatch::{Action, Command, Reply};
-use crate::policy;
+use crate::keys::KeyringRecord;
 use crate::state::StateExt as _;
 use crate::state::rows::number_key;
 use crate::testing::{TestReplica, command, day, keyring, node, reveal};
 use crate::trail::query::{Filter, Window};
-use crate::trail::{AuditEvent, follow_stored};
+use crate::trail::{AuditEvent, AuditRecord, TrailEvent, follow_stored};
+use crate::{audit, policy};
 
 impl TestReplica {
     /// Leaves so many records on that day.
@@ -73,7 +72,7 @@ fn only_records_older_than_the_period_expire_and_the_rest_verifies() {
     assert_eq!((stored[0].sequence, replica.expiry().last), (4, third));
     assert!(matches!(
         stored.last().unwrap().event,
-        AuditEvent::AuditExpired { last_seq: 3, audit_days: 30, .. }
+        AuditEvent::Trail(TrailEvent::AuditExpired { last_seq: 3, audit_days: 30, .. })
     ));
     assert_eq!((replica.follow(), check(third, &stored)), (Ok(()), Ok(3)));
 }

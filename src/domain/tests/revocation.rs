@@ -3,11 +3,12 @@
 use strongroom_values::certificates::{ListHeading, ListVersion, list_digest};
 use strongroom_values::ids::{Role, Timestamp};
 
-use crate::audit::AuditRecord;
 use crate::dispatch::{Action, Reply};
+use crate::revocation::RevocationEvent;
 use crate::revocation::{LIST_MAX_BYTES, LIST_PART_BYTES, LIST_STALL_MS, ListPart, ListRecord};
 use crate::testing::TestReplica;
 use crate::trail::AuditEvent;
+use crate::trail::AuditRecord;
 
 /// A list of three parts. One with a larger number was made earlier, as after a fast clock was corrected.
 fn list(number: u8) -> (ListHeading, Vec<u8>) {
@@ -25,7 +26,7 @@ impl TestReplica {
             Action::StoreList(heading.clone(), ListPart::split(&heading, &der).nth(*place).unwrap())
         };
         let replies = places.iter().map(|place| self.apply_at(Role::Node, Timestamp(at), part(place)));
-        replies.filter(|reply| *reply == Reply::ListPartStored).count()
+        replies.filter(|reply| *reply == Reply::Done).count()
     }
 
     /// The number of the stored list, and how many parts of all lists are stored.
@@ -49,7 +50,7 @@ fn a_list_is_replaced_only_by_a_newer_one_that_is_complete() {
     assert_eq!(replica.stored_list(), (Some(4), 3));
     let audited =
         replica.state.all::<AuditRecord>().unwrap().into_iter().filter_map(|record| match record.event {
-            AuditEvent::RevocationListStored { list, .. } => Some(list),
+            AuditEvent::Revocation(RevocationEvent::RevocationListStored { list, .. }) => Some(list),
             _ => None,
         });
     assert_eq!(audited.collect::<Vec<_>>(), ["list 2", "list 4"]);

@@ -9,6 +9,7 @@ use strongroom_values::ids::{MachineId, RequestId, Timestamp, UserName};
 use strongroom_values::tally::DAY_MS;
 use strongroom_values::typed::lower;
 
+use super::assignments::{Assignment, End};
 use crate::callers::reason::{EndCause, Reason};
 use crate::people::UserNames;
 use crate::people::departures::left_at;
@@ -16,7 +17,6 @@ use crate::people::leavers::Disabled;
 use crate::policy::PreparedUserRules;
 use crate::state::keyed::KeyedRow;
 use crate::state::{Rows, State, StateError, Table};
-use super::assignments::{Assignment, End};
 
 /// An account that has signed in to this many computers within [`VISIT_DAYS`] is taken for a technician's. An employee may well
 /// have a laptop, its replacement, a loan and the PC of a meeting room.

@@ -5,12 +5,11 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::Timestamp;
 
 use crate::callers::Operation;
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::context::{ApplyError, Context};
 use crate::state::keyed::KeyedRow;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError, Table};
-use crate::trail::AuditEvent;
+use crate::ties::TieEvent;
 
 /// The last restore, until an officer resumes all ties.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,16 +35,13 @@ impl Suspension {
 }
 
 /// An officer resumes all ties that a restore has suspended, including those that had ended since the backup.
-pub(crate) fn resume_all(context: &mut Context<'_>) -> Result<Reply, ApplyError> {
+pub(crate) fn resume_all(context: &mut Context<'_>) -> Result<(), ApplyError> {
     context.check_role(Operation::ChangeAssignments, "resume the ties of users to keys")?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     if Suspension::since(context.state)?.is_some() {
         Suspension::delete(context.state, ONLY_ROW);
-        context.audit(AuditEvent::TiesResumed { users: None });
+        context.audit(TieEvent::TiesResumed { users: None });
     }
-    requests::remember(context, Reply::AccessChanged)
+    Ok(())
 }
 
 /// Suspends all ties of a restored state that is from the time `state_at`.

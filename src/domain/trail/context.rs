@@ -4,11 +4,14 @@ use strongroom_values::ids::{Identity, RequestId};
 
 use super::AuditEvent;
 use super::query::{Filter, PAGE_RECORDS_MAX, Window};
-use crate::audit::AuditRecord;
+use crate::compliance::ComplianceEvent;
 use crate::compliance::CompliancePolicy;
+use crate::policy::PolicyEvent;
 use crate::policy::document::Policy;
+use crate::reveals::RevealEvent;
 use crate::state::rows::number_key;
 use crate::state::{Rows, RowsExt as _, StateError};
+use crate::trail::AuditRecord;
 
 /// Stands for the approver of a reveal if the record of the approval was not found.
 pub const APPROVER_UNKNOWN: &str = "unknown";
@@ -22,18 +25,21 @@ const APPROVAL_DISTANCE_MAX: u64 = 16 * PAGE_RECORDS_MAX;
 /// [`StateError`] if the storage fails.
 pub fn approver_of(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<String>, StateError> {
     let to = record.sequence.saturating_sub(1);
-    let approval = match &record.event {
-        AuditEvent::Reveal { key_id, denied: None, .. } => {
-            return Ok(match rows.row::<AuditRecord>(&number_key(to))?.map(|before| before.event) {
-                Some(AuditEvent::ApprovalUsed { key_id: used, granted_by, .. }) if used == *key_id => {
-                    Some(granted_by.to_string())
-                }
-                _ => None,
-            });
-        }
-        AuditEvent::RevealReconciled { reveal, .. } if reveal.was_shown() => reveal.approval,
-        _ => None,
-    };
+    let approval =
+        match &record.event {
+            AuditEvent::Reveals(RevealEvent::Reveal { key_id, denied: None, .. }) => {
+                return Ok(match rows.row::<AuditRecord>(&number_key(to))?.map(|before| before.event) {
+                    Some(AuditEvent::Reveals(RevealEvent::ApprovalUsed {
+                        key_id: used, granted_by, ..
+                    })) if used == *key_id => Some(granted_by.to_string()),
+                    _ => None,
+                });
+            }
+            AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) if reveal.was_shown() => {
+                reveal.approval
+            }
+            _ => None,
+        };
     let Some(approval) = approval else { return Ok(None) };
     let mut window = Window { after: to.saturating_sub(APPROVAL_DISTANCE_MAX), to };
     while !window.is_empty() {
@@ -47,9 +53,17 @@ pub fn approver_of(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<Strin
 
 fn granted_by(record: &AuditRecord, id: RequestId) -> Option<&Identity> {
     match &record.event {
-        AuditEvent::ApprovalUsed { approval, granted_by, .. } if *approval == id => Some(granted_by),
-        AuditEvent::ApprovalDecided { approval, granted: true, .. } if *approval == id => Some(&record.by),
-        AuditEvent::ApprovalDecisionReconciled { decision, .. } if decision.approval == id => {
+        AuditEvent::Reveals(RevealEvent::ApprovalUsed { approval, granted_by, .. }) if *approval == id => {
+            Some(granted_by)
+        }
+        AuditEvent::Reveals(RevealEvent::ApprovalDecided { approval, granted: true, .. })
+            if *approval == id =>
+        {
+            Some(&record.by)
+        }
+        AuditEvent::Reveals(RevealEvent::ApprovalDecisionReconciled { decision, .. })
+            if decision.approval == id =>
+        {
             (decision.granted && decision.denied.is_none()).then_some(&decision.by)
         }
         _ => None,
@@ -69,8 +83,10 @@ impl PolicyVersion {
     /// The version that `event` sets, with its JSON.
     pub fn set_by(event: &AuditEvent) -> Option<(Self, &str)> {
         let (is_of_compliance, number, policy) = match event {
-            AuditEvent::PolicySet { version, policy } => (false, *version, policy),
-            AuditEvent::CompliancePolicySet { version, policy } => (true, *version, policy),
+            AuditEvent::Policy(PolicyEvent::PolicySet { version, policy }) => (false, *version, policy),
+            AuditEvent::Compliance(ComplianceEvent::CompliancePolicySet { version, policy }) => {
+                (true, *version, policy)
+            }
             _ => return None,
         };
         Some((Self { is_of_compliance, number }, policy))
@@ -103,11 +119,13 @@ impl PolicyVersion {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backups::BackupEvent;
     use crate::compliance::CompliancePolicy;
     use crate::policy::document::Policy;
+    use crate::reveals::RevealEvent;
     use crate::state::StateExt as _;
     use crate::state::memory::Memory;
-    use crate::trail::event::AuditEvent;
+    use crate::trail::AuditEvent;
     use crate::trail::tests::{chain, every_event, reveal};
 
     const OLGA: &str = "spiffe://acme/officer/olga";
@@ -120,7 +138,9 @@ mod tests {
     /// A reveal without a quorum that used the approval with this number.
     fn shown_alone(approval: Option<u128>) -> AuditEvent {
         let mut event = golden(13);
-        let AuditEvent::RevealReconciled { reveal, .. } = &mut event else { unreachable!() };
+        let AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) = &mut event else {
+            unreachable!()
+        };
         reveal.approval = approval.map(|id| RequestId(uuid::Uuid::from_u128(id)));
         event
     }
@@ -143,7 +163,7 @@ mod tests {
     fn a_reveal_without_a_quorum_has_the_approver_of_its_journal_or_of_a_quorum() {
         let (granted_alone, refused_alone) = (golden(20), golden(21));
         let mut events = vec![granted_alone.clone()];
-        events.extend(vec![AuditEvent::BackupExported; 300]);
+        events.extend(vec![AuditEvent::Backups(BackupEvent::BackupExported); 300]);
         events.push(shown_alone(Some(8)));
         assert_eq!(approver_of_last(&events).unwrap(), OLGA);
         assert_eq!(approver_of_last(&[golden(12), shown_alone(Some(7))]).unwrap(), OLGA);

@@ -12,11 +12,12 @@ use strongroom_values::tally::DAY_MS;
 
 use super::AuditEvent;
 use super::context::approver_of;
-use crate::audit::AuditRecord;
 use crate::audit::facts::AnsweredBy;
-use crate::audit::kind::EventKind;
+use crate::audit::{Event as _, EventKind};
 use crate::computers::exemption::Exemption;
+use crate::reveals::RevealEvent;
 use crate::state::{Rows, StateError};
+use crate::trail::AuditRecord;
 
 /// The length of a period without a given beginning.
 pub const PERIOD_DAYS_DEFAULT: u64 = 90;
@@ -162,10 +163,13 @@ impl PeriodRecords {
         let (kind, event) = (record.event.kind(), &record.event);
         self.range = Some((self.range.map_or(record.sequence, |(first, _)| first), record.sequence));
         *self.counts.entry(kind.to_string()).or_default() += 1;
-        self.approvals_used_again += u64::from(matches!(event, AuditEvent::ApprovalUsedAgain { .. }));
+        self.approvals_used_again +=
+            u64::from(matches!(event, AuditEvent::Reveals(RevealEvent::ApprovalUsedAgain { .. })));
         let approver = approver_of(rows, record)?;
         let list = match kind {
-            EventKind::KeysShown if !matches!(event, AuditEvent::RevealRepeated { .. }) => {
+            EventKind::KeysShown
+                if !matches!(event, AuditEvent::Reveals(RevealEvent::RevealRepeated { .. })) =>
+            {
                 self.reveals_approved += u64::from(approver.is_some());
                 self.reveals_without_quorum += u64::from(record.event.facts().source == AnsweredBy::Degraded);
                 &mut self.reveals
@@ -220,7 +224,7 @@ impl HeldExemption {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::audit::kind::EventKind;
+    use crate::audit::EventKind;
     use crate::state::StateExt as _;
     use crate::state::memory::Memory;
     use crate::trail::tests::{chain, every_event};

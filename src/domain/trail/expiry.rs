@@ -11,26 +11,25 @@ use strongroom_values::tally::DAY_MS;
 use super::AuditEvent;
 use super::query::{Window, last_before};
 use crate::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, EXPIRY_EVERY_MS};
-use crate::audit::{self, AuditRecord};
 use crate::callers::roles;
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
-use crate::policy;
 use crate::state::rows::number_key;
 use crate::state::{Rows, RowsExt as _, StateError, StateExt as _};
+use crate::trail::{AuditRecord, TrailEvent};
+use crate::{audit, policy};
 
-pub(crate) fn apply(context: &mut Context<'_>) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>) -> Result<(), ApplyError> {
     let role = context.by().role;
     if role != Role::Node {
         return Err(roles::role_refusal(role, "delete audit records").into());
     }
     // Not `context.at`, which never goes back: one timestamp from a clock that ran ahead would leave it in the future.
-    let now = context.command.at;
+    let now = context.stamp;
     let mut expiry = audit::audit_expiry(context.state)?;
     if let Some((record, audit_days)) = last_due(context.state, now)? {
         let (last, last_at) = (record.head(), record.at);
         let last_hash = HEXLOWER.encode(&last.hash);
-        let evidence = context.audit(AuditEvent::AuditExpired {
+        let evidence = context.audit(TrailEvent::AuditExpired {
             last_seq: last.sequence,
             last_hash,
             last_at,
@@ -46,7 +45,7 @@ pub(crate) fn apply(context: &mut Context<'_>) -> Result<Reply, ApplyError> {
         }
         context.state.put(&AuditExpiry { deleted_to, ..expiry });
     }
-    Ok(Reply::AuditExpired)
+    Ok(())
 }
 
 /// The last record that expires at `now`, and the period in days. `None` if no record does.
@@ -70,7 +69,7 @@ pub fn last_due(rows: &dyn Rows, now: Timestamp) -> Result<Option<(AuditRecord, 
 }
 
 fn last_expired(event: &AuditEvent) -> Option<ChainHead> {
-    let AuditEvent::AuditExpired { last_seq, last_hash, .. } = event else { return None };
+    let AuditEvent::Trail(TrailEvent::AuditExpired { last_seq, last_hash, .. }) = event else { return None };
     let hash = HEXLOWER.decode(last_hash.as_bytes()).ok()?.try_into().ok()?;
     Some(ChainHead { sequence: *last_seq, hash })
 }

@@ -13,10 +13,12 @@ use strongroom_values::tally::DAY_MS;
 use super::AuditEvent;
 use super::query::{Filter, Window};
 use crate::approvals::reveal::Approval;
-use crate::audit::{self, AuditRecord};
+use crate::audit;
+use crate::reveals::RevealEvent;
 use crate::reveals::journal::approvals::open_approvals;
 use crate::reveals::journal::{self, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent};
 use crate::state::{Rows, StateError};
+use crate::trail::AuditRecord;
 use crate::{approvals, policy};
 
 /// Most audit records that are read. Older requests are only in the audit trail.
@@ -143,11 +145,18 @@ impl RequestList {
         let AuditRecord { at, by, event, .. } = record;
         let used = self.used.take();
         match event {
-            AuditEvent::Reveal { key_id, machine, user, reason, denied } => {
+            AuditEvent::Reveals(RevealEvent::Reveal { key_id, machine, user, reason, denied }) => {
                 let state = if denied.is_some() { RequestState::Denied } else { RequestState::Shown };
                 self.end(KeyRequest { key_id, machine, by, user, reason, at, state, approval: None }, used);
             }
-            AuditEvent::ApprovalAsked { approval: id, key_id, machine, user, reason, expires_at } => {
+            AuditEvent::Reveals(RevealEvent::ApprovalAsked {
+                approval: id,
+                key_id,
+                machine,
+                user,
+                reason,
+                expires_at,
+            }) => {
                 let asked = Approval {
                     id,
                     key_id,
@@ -163,13 +172,17 @@ impl RequestList {
                 };
                 self.ask(asked, RequestState::Expired, false);
             }
-            AuditEvent::ApprovalDecided { approval, granted, .. } => self.decide(approval, by, at, granted),
-            AuditEvent::ApprovalUsed { approval, .. } => self.used = Some(approval),
-            AuditEvent::RevealReconciled { reveal, .. } => self.read_journal(JournalEvent::Reveal(*reveal)),
-            AuditEvent::ApprovalAskReconciled { ask, .. } => {
+            AuditEvent::Reveals(RevealEvent::ApprovalDecided { approval, granted, .. }) => {
+                self.decide(approval, by, at, granted)
+            }
+            AuditEvent::Reveals(RevealEvent::ApprovalUsed { approval, .. }) => self.used = Some(approval),
+            AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) => {
+                self.read_journal(JournalEvent::Reveal(*reveal))
+            }
+            AuditEvent::Reveals(RevealEvent::ApprovalAskReconciled { ask, .. }) => {
                 self.read_journal(JournalEvent::ApprovalAsked(*ask))
             }
-            AuditEvent::ApprovalDecisionReconciled { decision, .. } => {
+            AuditEvent::Reveals(RevealEvent::ApprovalDecisionReconciled { decision, .. }) => {
                 self.read_journal(JournalEvent::ApprovalDecided(*decision));
             }
             _ => {}

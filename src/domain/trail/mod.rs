@@ -1,5 +1,17 @@
+//! The [audit](crate::audit) trail as a whole, with the events of all topics.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `any_event` | reads the event of any topic |
+//! | `query`, `whereabouts` | read the trail in pages, and follow a key that has moved |
+//! | `context` | the approver of a reveal, and the policy before a change |
+//! | `evidence` | the counts and lists of a report for a period |
+//! | `key_requests` | recent requests for keys, and what became of them |
+//! | `expiry` | deletes old records |
+
+mod any_event;
 pub mod context;
-pub mod event;
+mod events;
 pub mod evidence;
 pub mod expiry;
 pub mod key_requests;
@@ -9,20 +21,15 @@ pub(crate) mod whereabouts;
 use strongroom_rows::StateError;
 use strongroom_trail::line::Link;
 use strongroom_trail::{BrokenChain, ChainHead, StoredTrail};
+use strongroom_values::ids::Invalid;
 
-pub use self::event::AuditEvent;
-use crate::audit::{self, AuditRecord, audit_expiry};
+pub use self::any_event::{AuditEvent, is_event};
+pub use self::events::TrailEvent;
+use crate::audit::{self, AUDIT_PAGE_MAX, Record, audit_expiry};
+use crate::callers::denial::DenialCause;
+use crate::reveals::RevealEvent;
 use crate::state::rows::number_key;
 use crate::state::{Rows, RowsExt as _};
-
-/// Follows `records` from the head `from` and returns the head they lead to. A long chain can be followed in
-/// parts. A change or loss of the last record shows only if the head was stored elsewhere.
-///
-/// # Errors
-/// [`BrokenChain`] at the first record that does not follow the one before it.
-pub fn follow(records: &[AuditRecord], from: ChainHead) -> Result<ChainHead, BrokenChain> {
-    records.iter().try_fold(from, |head, record| head.follow(&record.link()))
-}
 
 /// The records in the rows of a replica.
 struct StoredRecords<'a>(&'a dyn Rows);
@@ -38,6 +45,15 @@ impl StoredTrail for StoredRecords<'_> {
     fn head(&self) -> Result<ChainHead, StateError> {
         Ok(audit::heads(self.0)?.audit)
     }
+}
+
+/// Follows `records` from the head `from` and returns the head they lead to. A long chain can be followed in
+/// parts. A change or loss of the last record shows only if the head was stored elsewhere.
+///
+/// # Errors
+/// [`BrokenChain`] at the first record that does not follow the one before it.
+pub fn follow(records: &[AuditRecord], from: ChainHead) -> Result<ChainHead, BrokenChain> {
+    records.iter().try_fold(from, |head, record| head.follow(&record.link()))
 }
 
 /// As [`strongroom_trail::follow_stored`], for the rows of a replica. If `from` has expired, this returns the last
@@ -61,6 +77,41 @@ pub fn audit_head_at(rows: &dyn Rows, sequence: u64) -> Result<Option<ChainHead>
         return Ok((sequence == last.sequence).then_some(last));
     }
     Ok(rows.row::<AuditRecord>(&number_key(sequence))?.as_ref().map(AuditRecord::head))
+}
+
+/// An audit record of any topic.
+pub type AuditRecord = Record<AuditEvent>;
+
+impl AuditRecord {
+    /// Reads a record and the stated hash from a line. It is genuine if it is the [line](Record::line) of that record.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the line holds none that this release knows.
+    pub fn from_line(line: &str) -> Result<(Self, [u8; 32]), Invalid> {
+        audit::line::read(line)
+    }
+
+    /// The records after `sequence` (0 for all), in order; at most `limit` and [`AUDIT_PAGE_MAX`] of them.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn after(rows: &dyn Rows, sequence: u64, limit: usize) -> Result<Vec<Self>, StateError> {
+        rows.rows(&[], Some(&number_key(sequence)), limit.min(AUDIT_PAGE_MAX))
+    }
+
+    /// The cause, if this is a denied reveal. A journal has only the text of its denials.
+    pub fn denial_cause(&self) -> Option<DenialCause> {
+        if let Some(denial) = self.denial {
+            return denial.cause();
+        }
+        match &self.event {
+            AuditEvent::Reveals(RevealEvent::Reveal { denied, .. }) => DenialCause::of(denied.as_ref()?),
+            AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) => {
+                DenialCause::of(&reveal.denied.as_ref()?.to_string())
+            }
+            _ => None,
+        }
+    }
 }
 
 #[cfg(test)]

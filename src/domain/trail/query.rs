@@ -4,37 +4,39 @@
 //! between them. The oldest records can expire meanwhile: see [`Window::is_overtaken`].
 
 use std::fmt;
-use std::sync::LazyLock;
 
 use memchr::memmem;
 use serde::de::{EnumAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use smol_str::SmolStr;
 use strongroom_values::ids::{Identity, MachineId, Timestamp, UserName};
 use strongroom_values::typed::lower;
 
 use super::AuditEvent;
 use super::whereabouts::machines_of_key;
 use crate::audit::facts::{AnsweredBy, AuditOutcome};
-use crate::audit::kind::EventKind;
-use crate::audit::{self, AuditRecord};
+use crate::audit::{self, Event as _, EventKind, Record};
+use crate::filing::KeyEvent;
+use crate::import_log::ImportEvent;
 use crate::keys::prefix::KeyIdPrefix;
 use crate::state::rows::number_key;
 use crate::state::{Rows, RowsExt as _, StateError, decode_row, record};
+use crate::trail::AuditRecord;
 
 /// Most records read for one page.
 pub const PAGE_RECORDS_MAX: u64 = 256;
 
 /// The number of an event's variant. It is read without the event's fields.
 #[derive(PartialEq)]
-struct EventNumber(u64);
+struct EventName(SmolStr);
 
-impl<'de> Deserialize<'de> for EventNumber {
+impl<'de> Deserialize<'de> for EventName {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_enum("", &[], Self(0))
+        from.deserialize_enum("", &[], Self(SmolStr::default()))
     }
 }
 
-impl<'de> Visitor<'de> for EventNumber {
+impl<'de> Visitor<'de> for EventName {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -42,14 +44,13 @@ impl<'de> Visitor<'de> for EventNumber {
     }
 
     fn visit_enum<E: EnumAccess<'de>>(self, event: E) -> Result<Self, E::Error> {
-        event.variant().map(|(number, _)| Self(number))
+        event.variant().map(|(name, _)| Self(name))
     }
 }
 
 /// The record of an import, without its list.
-const EMPTY_IMPORT: AuditEvent = AuditEvent::UsersImported { import: None, machines: Vec::new() };
-static IMPORT_NUMBER: LazyLock<EventNumber> =
-    LazyLock::new(|| record::decode_start(&record::encode(&EMPTY_IMPORT)).expect("it is an event"));
+const EMPTY_IMPORT: AuditEvent =
+    AuditEvent::Imports(ImportEvent::UsersImported { import: None, machines: Vec::new() });
 
 /// Selects the records that match everything that is given.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -105,9 +106,9 @@ impl Filter {
     /// The record of an import lists hundreds of computers and users, and such records are most of a trail's bytes. So one is
     /// decoded only if it passes the other conditions, and its bytes contain the names that are asked for.
     fn pick(&self, rows: &dyn Rows, stored: &[u8]) -> Result<Option<AuditRecord>, StateError> {
-        if let Ok(AuditRecord { sequence, previous, at, by, source, position, event, .. }) =
-            record::decode_start::<AuditRecord<EventNumber>>(stored)
-            && event == *IMPORT_NUMBER
+        if let Ok(Record { sequence, previous, at, by, source, position, event, .. }) =
+            record::decode_start::<Record<EventName>>(stored)
+            && event.0 == "UsersImported"
         {
             let head = AuditRecord {
                 sequence,
@@ -190,11 +191,11 @@ impl Filter {
     fn is_named_in(&self, event: &AuditEvent) -> bool {
         let facts = event.facts();
         match event {
-            AuditEvent::UsersImported { machines, .. } => machines.iter().any(|own| {
+            AuditEvent::Imports(ImportEvent::UsersImported { machines, .. }) => machines.iter().any(|own| {
                 self.has_machine([&own.machine])
                     && self.has_user(own.users.added.iter().chain(&own.users.ended))
             }),
-            AuditEvent::KeyMoved { machine, from_machine, .. } => {
+            AuditEvent::Keys(KeyEvent::KeyMoved { machine, from_machine, .. }) => {
                 self.has_machine([machine, from_machine]) && self.has_user(facts.user)
             }
             _ => self.has_machine(facts.machine) && self.has_user(facts.user),
@@ -326,14 +327,17 @@ mod tests {
     use super::*;
     use crate::approvals::Listed;
     use crate::approvals::request::UserChange;
-    use crate::audit::AuditRecord;
     use crate::audit::facts::{AnsweredBy, AuditOutcome};
-    use crate::audit::kind::EventKind;
+    use crate::audit::{EventKind, Record};
+    use crate::cluster::ClusterEvent;
+    use crate::filing::KeyEvent;
+    use crate::import_log::ImportEvent;
+    use crate::reveals::RevealEvent;
     use crate::state::StateExt as _;
     use crate::state::memory::Memory;
     use crate::state::rows::number_key;
-    use crate::trail::event::AuditEvent;
     use crate::trail::tests::{chain, events, every_event, record_of, reveal};
+    use crate::trail::{AuditEvent, AuditRecord};
 
     /// A trail whose stamps never go back, as apply makes them.
     fn trail(events: &[AuditEvent]) -> (Memory, Vec<AuditRecord>) {
@@ -428,12 +432,14 @@ mod tests {
             (kind(EventKind::KeysShown), [false, false]),
         ] {
             let is_found = |list: [(&str, &str); 2]| {
-                let event = AuditEvent::UsersImported { import: None, machines: list.map(listed).into() };
+                let event = AuditEvent::Imports(ImportEvent::UsersImported {
+                    import: None,
+                    machines: list.map(listed).into(),
+                });
                 let record = record_of(&mut ChainHead::default(), event);
                 let stored = record::encode(&record);
                 assert!(
-                    record::decode_start::<AuditRecord<EventNumber>>(&stored).unwrap().event
-                        == *IMPORT_NUMBER
+                    record::decode_start::<Record<EventName>>(&stored).unwrap().event.0 == "UsersImported"
                 );
                 let picked = filter.pick(&Memory::new(), &stored).unwrap();
                 assert_eq!(picked, filter.selects(&record).then_some(record), "{filter:?}");
@@ -445,7 +451,10 @@ mod tests {
 
     #[test]
     fn pages_are_bounded_and_join_without_gap_or_overlap() {
-        let events = vec![AuditEvent::NodeAdmitted { node: 2 }; 2 * PAGE_RECORDS_MAX as usize + 3];
+        let events = vec![
+            AuditEvent::Cluster(ClusterEvent::NodeAdmitted { node: 2 });
+            2 * PAGE_RECORDS_MAX as usize + 3
+        ];
         let (rows, records) = trail(&events);
         for newest_first in [false, true] {
             let mut window = Window { after: 0, to: records.len() as u64 };
@@ -468,8 +477,12 @@ mod tests {
     #[test]
     fn each_filter_leaves_out_what_it_does_not_name() {
         let conflict = every_event().remove(1);
-        let (_, records) =
-            trail(&[conflict, reveal(Some("no")), reveal(None), AuditEvent::ClusterInitialized]);
+        let (_, records) = trail(&[
+            conflict,
+            reveal(Some("no")),
+            reveal(None),
+            AuditEvent::Cluster(ClusterEvent::ClusterInitialized),
+        ]);
         let found = |filter: Filter| -> Vec<u64> {
             records.iter().filter(|record| filter.selects(record)).map(|record| record.sequence).collect()
         };
@@ -495,7 +508,8 @@ mod tests {
 
     #[test]
     fn kinds_select_and_parts_of_names_match_only_on_request() {
-        let (_, records) = trail(&[reveal(Some("no")), reveal(None), AuditEvent::ClusterInitialized]);
+        let (_, records) =
+            trail(&[reveal(Some("no")), reveal(None), AuditEvent::Cluster(ClusterEvent::ClusterInitialized)]);
         let count = |filter: &Filter| records.iter().filter(|record| filter.selects(record)).count();
         let all = Filter::default;
         assert_eq!(count(&Filter { kinds: vec![EventKind::KeysShown], ..all() }), 1);
@@ -524,26 +538,44 @@ mod tests {
         let machine = found(&Filter { machines: vec!["pc-0001".into()], ..Filter::default() });
         let user = found(&Filter { user: Some(r"corp\user1".parse().unwrap()), ..Filter::default() });
         for events in [&machine, &user] {
-            assert!(events.iter().any(|event| matches!(event, AuditEvent::ApprovalAsked { .. })));
-            assert!(events.iter().any(|event| matches!(event, AuditEvent::ApprovalDecided { .. })));
-            assert!(events.iter().any(|event| matches!(event, AuditEvent::ApprovalUsed { .. })));
-            assert!(events.iter().any(|event| matches!(event, AuditEvent::ApprovalRefused { .. })));
+            assert!(
+                events
+                    .iter()
+                    .any(|event| matches!(event, AuditEvent::Reveals(RevealEvent::ApprovalAsked { .. })))
+            );
+            assert!(
+                events
+                    .iter()
+                    .any(|event| matches!(event, AuditEvent::Reveals(RevealEvent::ApprovalDecided { .. })))
+            );
+            assert!(
+                events
+                    .iter()
+                    .any(|event| matches!(event, AuditEvent::Reveals(RevealEvent::ApprovalUsed { .. })))
+            );
+            assert!(
+                events
+                    .iter()
+                    .any(|event| matches!(event, AuditEvent::Reveals(RevealEvent::ApprovalRefused { .. })))
+            );
         }
         let replaced = "00000000-0000-0000-0000-000000000006".parse().unwrap();
         let replaced = found(&Filter { key_id: Some(replaced), ..Filter::default() });
-        assert!(matches!(&replaced[..], [AuditEvent::KeyConfirmed { .. }]), "{replaced:?}");
+        assert!(matches!(&replaced[..], [AuditEvent::Keys(KeyEvent::KeyConfirmed { .. })]), "{replaced:?}");
     }
 
     #[test]
     fn a_decision_without_a_quorum_is_found_by_the_caller_and_by_the_node_that_recorded_it() {
-        let alone = |event: &AuditEvent| matches!(event, AuditEvent::RevealReconciled { .. });
+        let alone =
+            |event: &AuditEvent| matches!(event, AuditEvent::Reveals(RevealEvent::RevealReconciled { .. }));
         let event = every_event().into_iter().find(alone).unwrap();
         let by = |by: &str, event| AuditRecord {
             by: by.parse().unwrap(),
             ..record_of(&mut ChainHead::default(), event)
         };
         let shown = by("spiffe://acme/node/2", event);
-        let dora = by("spiffe://acme/self-service/CORP/Dora", AuditEvent::ClusterInitialized);
+        let dora =
+            by("spiffe://acme/self-service/CORP/Dora", AuditEvent::Cluster(ClusterEvent::ClusterInitialized));
         let is_found = |record: &AuditRecord, who: &str| {
             Filter { actor: Some(who.into()), ..Filter::default() }.selects(record)
         };

@@ -1,9 +1,9 @@
 //! The state in a backup: checked, and read straight from the file. That of an earlier release is read from a
 //! converted copy.
 
+use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::keys::{self, KeyRecord, KeyringRecord};
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_domain::state::rows::ONLY_ROW;

@@ -185,7 +185,7 @@ impl BackupKeeper {
     pub async fn commit(&self, command: &Command) -> Result<(), NodeError> {
         let committed = self.node.propose_within(command, RECORD_TIMEOUT).await?;
         match committed.reply {
-            Reply::BackupRecorded => self.node.wait_applied(committed.position.index).await,
+            Reply::Done => self.node.wait_applied(committed.position.index).await,
             other => Err(unexpected(other)),
         }
     }

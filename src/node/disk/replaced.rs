@@ -2,12 +2,11 @@
 //! right that has ended stays ended. So if the new state lacks either, the cluster has lost it, and
 //! `raft::salvage` gives it back from the old one.
 
-use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::audit::{AuditRecord, Heads};
+use strongroom_domain::audit::{Event as _, EventKind, Heads};
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::salvage::is_ending;
 use strongroom_domain::state::Table;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};
+use strongroom_domain::trail::AuditRecord;
 use strongroom_store::StoreError;
 use strongroom_store::replaced::StoredRows;
 use strongroom_upgrade::{comparable_upto, decode_row};
@@ -48,7 +47,7 @@ fn has_more_changes(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Re
             break;
         }
         let AuditRecord { position, event, .. } = record;
-        if position.index <= upto && (is_ending(&event) || event.kind() == EventKind::Enrolment) {
+        if position.index <= upto && (event.facts().ends_right || event.kind() == EventKind::Enrolment) {
             return Ok(true);
         }
     }

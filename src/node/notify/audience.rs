@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 
 use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings, WebhookFormat};
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::audit::Event as _;
 use strongroom_domain::audit::facts::{AuditOutcome, Facts};
 use strongroom_domain::computers::{self, Computer, MachineAccess};
 use strongroom_domain::keys;
 use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::Timestamp;
 
 use super::bulk::Bulk;
@@ -28,7 +29,11 @@ pub(super) fn messages(
     let is_wanted = settings.events.iter().any(|event| event == EVERY_EVENT || message.is_about(event));
     let is_for_users = !settings.user_domains.is_empty()
         && facts.outcome == AuditOutcome::Allowed
-        && matches!(record.event, AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. });
+        && matches!(
+            record.event,
+            AuditEvent::Reveals(RevealEvent::Reveal { .. })
+                | AuditEvent::Reveals(RevealEvent::RevealReconciled { .. })
+        );
     let needs_machine = is_for_users || (is_wanted && !settings.groups.is_empty());
     let machine = if needs_machine { machine_of(rows, &facts)? } else { None };
     if !is_in_groups(rows, policy, &settings.groups, machine.as_ref())? {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::audit;
 use strongroom_domain::notify::{GivenUp, ReceiverRecord};
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::trail::AuditRecord;
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 

@@ -7,13 +7,21 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use strongroom_domain::approvals::{Request, RequestedAction};
-use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::approvals::{ApprovalEvent, Request, RequestedAction};
+use strongroom_domain::audit::{Event as _, EventKind};
+use strongroom_domain::backups::BackupEvent;
+use strongroom_domain::compliance::ComplianceEvent;
+use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::computers::exemption::ExemptionRuling;
+use strongroom_domain::enrolment::EnrolmentEvent;
+use strongroom_domain::filing::KeyEvent;
+use strongroom_domain::import_log::ImportEvent;
+use strongroom_domain::people::PersonEvent;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::reveals::many::wave::Wave;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::ties::TieEvent;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{RequestId, Timestamp};
 use strongroom_values::key_state::KeyState;
 
@@ -59,7 +67,9 @@ impl Bulk {
     /// The action that `record` may be a part of. `None` for records that always get their own message at once.
     pub fn of(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<Self>, StateError> {
         let described = match request_for_many_keys(rows, record)? {
-            Some(request) if matches!(record.event, AuditEvent::ApprovalUsed { .. }) => {
+            Some(request)
+                if matches!(record.event, AuditEvent::Reveals(RevealEvent::ApprovalUsed { .. })) =>
+            {
                 Some(("used an approval for", request.to_string()))
             }
             Some(request) => Some(("revealed the recovery keys of", request.to_string())),
@@ -68,7 +78,8 @@ impl Bulk {
         let facts = record.event.facts();
         let actor = facts.actor.unwrap_or(&record.by);
         let user = match &record.event {
-            AuditEvent::UserAdded { user, .. } | AuditEvent::UserRemoved { user, .. } => Some(user),
+            AuditEvent::Ties(TieEvent::UserAdded { user, .. })
+            | AuditEvent::Ties(TieEvent::UserRemoved { user, .. }) => Some(user),
             _ => None,
         };
         Ok(described.map(|(action, shared)| Self {
@@ -158,10 +169,10 @@ impl Subjects {
     fn of(event: &AuditEvent) -> Self {
         let facts = event.facts();
         match (event, facts.machine, facts.user) {
-            (AuditEvent::UsersImported { machines, .. }, ..) => {
+            (AuditEvent::Imports(ImportEvent::UsersImported { machines, .. }), ..) => {
                 Self::Computers(machines.iter().map(|listed| listed.machine.to_string()).collect())
             }
-            (AuditEvent::PeopleImported { people }, ..) => {
+            (AuditEvent::People(PersonEvent::PeopleImported { people }), ..) => {
                 Self::People(people.iter().filter_map(|names| Some(names.first()?.to_string())).collect())
             }
             (_, Some(machine), _) => Self::Computers(BTreeSet::from([machine.to_string()])),
@@ -201,56 +212,62 @@ pub(super) fn lists(
 fn action(event: &AuditEvent) -> Option<(&'static str, String)> {
     use AuditEvent::*;
     let action = match event {
-        ExemptionRequested { .. } => "requested an exemption for",
-        ExemptionDecided { decision, .. } => match decision {
+        Compliance(ComplianceEvent::ExemptionRequested { .. }) => "requested an exemption for",
+        Compliance(ComplianceEvent::ExemptionDecided { decision, .. }) => match decision {
             ExemptionRuling::Grant { .. } => "approved the exemption of",
             ExemptionRuling::Reject => "rejected the exemption of",
             ExemptionRuling::Revoke => "revoked the exemption of",
         },
-        MachineRetired { .. } => "retired",
-        MachineLost { .. } => "reported the loss or theft of",
-        MachineReactivated { .. } => "reactivated",
-        MachineReleased { .. } => "released the name of",
-        MachineRenamed { .. } => "renamed",
-        MachinesJoined { .. } => "merged the duplicate records of",
-        RotationRequested { .. } => "requested key rotation for",
-        PurgeRequested { .. } => "asked to purge",
-        MachinePurged { .. } => "purged",
-        UserAdded { .. } => "assigned users to",
-        UserRemoved { .. } => "removed users from",
-        UsersRestored { .. } => "restored the previous users of",
-        DeviceSettled { accepted: true, .. } => "accepted the agent of",
-        DeviceSettled { .. } => "rejected the agent of",
-        DeviceRevoked { .. } => "revoked the agent of",
-        EscrowConflict { .. } => "tried to overwrite escrowed keys of",
-        KeyStateChanged { state: KeyState::Disputed, .. } => "marked keys as conflicting on",
-        KeyStateChanged { state: KeyState::Withdrawn, .. } => "withdrew keys of",
-        KeyStateChanged { .. } => "put keys into use on",
-        KeyMoved { .. } => "moved keys to",
-        KeySalvaged { .. } => "salvaged keys of",
-        PeopleImported { .. } => "imported the names of",
-        PersonReleased { .. } => "offboarded",
-        PersonForgotten { .. } => "erased",
-        UsersImported { .. } => "imported the users of",
-        AccountSwitched { is_enabled: true, .. } => "enabled the account of",
-        AccountSwitched { .. } => "disabled the account of",
-        ChangeSalvaged { machine: Some(_), .. } => "salvaged changes to",
-        RequestDecided { kind, granted: true, .. } if has_growing_list(kind) => "approved a change to",
+        Computers(ComputerEvent::MachineRetired { .. }) => "retired",
+        Computers(ComputerEvent::MachineLost { .. }) => "reported the loss or theft of",
+        Computers(ComputerEvent::MachineReactivated { .. }) => "reactivated",
+        Computers(ComputerEvent::MachineReleased { .. }) => "released the name of",
+        Computers(ComputerEvent::MachineRenamed { .. }) => "renamed",
+        Computers(ComputerEvent::MachinesJoined { .. }) => "merged the duplicate records of",
+        Keys(KeyEvent::RotationRequested { .. }) => "requested key rotation for",
+        Computers(ComputerEvent::PurgeRequested { .. }) => "asked to purge",
+        Computers(ComputerEvent::MachinePurged { .. }) => "purged",
+        Ties(TieEvent::UserAdded { .. }) => "assigned users to",
+        Ties(TieEvent::UserRemoved { .. }) => "removed users from",
+        Ties(TieEvent::UsersRestored { .. }) => "restored the previous users of",
+        Computers(ComputerEvent::DeviceSettled { accepted: true, .. }) => "accepted the agent of",
+        Computers(ComputerEvent::DeviceSettled { .. }) => "rejected the agent of",
+        Enrolment(EnrolmentEvent::DeviceRevoked { .. }) => "revoked the agent of",
+        Keys(KeyEvent::EscrowConflict { .. }) => "tried to overwrite escrowed keys of",
+        Keys(KeyEvent::KeyStateChanged { state: KeyState::Disputed, .. }) => "marked keys as conflicting on",
+        Keys(KeyEvent::KeyStateChanged { state: KeyState::Withdrawn, .. }) => "withdrew keys of",
+        Keys(KeyEvent::KeyStateChanged { .. }) => "put keys into use on",
+        Keys(KeyEvent::KeyMoved { .. }) => "moved keys to",
+        Keys(KeyEvent::KeySalvaged { .. }) => "salvaged keys of",
+        People(PersonEvent::PeopleImported { .. }) => "imported the names of",
+        People(PersonEvent::PersonReleased { .. }) => "offboarded",
+        People(PersonEvent::PersonForgotten { .. }) => "erased",
+        Imports(ImportEvent::UsersImported { .. }) => "imported the users of",
+        People(PersonEvent::AccountSwitched { is_enabled: true, .. }) => "enabled the account of",
+        People(PersonEvent::AccountSwitched { .. }) => "disabled the account of",
+        Backups(BackupEvent::ChangeSalvaged { machine: Some(_), .. }) => "salvaged changes to",
+        Approvals(ApprovalEvent::RequestDecided { kind, granted: true, .. }) if has_growing_list(kind) => {
+            "approved a change to"
+        }
         _ => return None,
     };
     let shared = match event {
-        ExemptionRequested { reason, until, .. } => format!("{until:?} {reason}"),
-        KeyStateChanged { import: Some(import), .. }
-        | KeyMoved { import: Some(import), .. }
-        | UsersRestored { import, .. } => import.to_string(),
-        KeyStateChanged { reason, .. } | MachineLost { reason, .. } | MachineRetired { reason, .. } => {
-            reason.clone()
+        Compliance(ComplianceEvent::ExemptionRequested { reason, until, .. }) => {
+            format!("{until:?} {reason}")
         }
-        UsersImported { import, .. } => format!("{import:?}"),
-        ChangeSalvaged { kind, .. } => kind.clone(),
+        Keys(KeyEvent::KeyStateChanged { import: Some(import), .. })
+        | Keys(KeyEvent::KeyMoved { import: Some(import), .. })
+        | Ties(TieEvent::UsersRestored { import, .. }) => import.to_string(),
+        Keys(KeyEvent::KeyStateChanged { reason, .. })
+        | Computers(ComputerEvent::MachineLost { reason, .. })
+        | Computers(ComputerEvent::MachineRetired { reason, .. }) => reason.clone(),
+        Imports(ImportEvent::UsersImported { import, .. }) => format!("{import:?}"),
+        Backups(BackupEvent::ChangeSalvaged { kind, .. }) => kind.clone(),
         // An approver who runs the requester's command for the same list leaves one decision for each computer. The
         // last 32 bits of the ID are a revision number.
-        RequestDecided { request, .. } => (request.0.as_u128() >> u32::BITS).to_string(),
+        Approvals(ApprovalEvent::RequestDecided { request, .. }) => {
+            (request.0.as_u128() >> u32::BITS).to_string()
+        }
         _ => String::new(),
     };
     Some((action, shared))
@@ -264,21 +281,24 @@ pub(super) fn has_growing_list(kind: &str) -> bool {
 
 /// The request for many keys under which `record` reveals a key or uses an approval. `None` for any other reveal.
 fn request_for_many_keys(rows: &dyn Rows, record: &AuditRecord) -> Result<Option<RequestId>, StateError> {
-    let approval = match &record.event {
-        AuditEvent::RevealReconciled { reveal, .. } if reveal.is_one_of_many() => {
-            return Ok(reveal.approval);
-        }
-        AuditEvent::ApprovalUsed { approval, .. } => *approval,
-        AuditEvent::Reveal { key_id, user: None, denied: None, .. } => {
-            // The approval of a reveal is in the record just before it.
-            let before = AuditRecord::after(rows, record.sequence.saturating_sub(2), 1)?.pop();
-            match before.map(|before| before.event) {
-                Some(AuditEvent::ApprovalUsed { approval, key_id: used, .. }) if used == *key_id => approval,
-                _ => return Ok(None),
+    let approval =
+        match &record.event {
+            AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) if reveal.is_one_of_many() => {
+                return Ok(reveal.approval);
             }
-        }
-        _ => return Ok(None),
-    };
+            AuditEvent::Reveals(RevealEvent::ApprovalUsed { approval, .. }) => *approval,
+            AuditEvent::Reveals(RevealEvent::Reveal { key_id, user: None, denied: None, .. }) => {
+                // The approval of a reveal is in the record just before it.
+                let before = AuditRecord::after(rows, record.sequence.saturating_sub(2), 1)?.pop();
+                match before.map(|before| before.event) {
+                    Some(AuditEvent::Reveals(RevealEvent::ApprovalUsed {
+                        approval, key_id: used, ..
+                    })) if used == *key_id => approval,
+                    _ => return Ok(None),
+                }
+            }
+            _ => return Ok(None),
+        };
     Ok(Wave::of(rows)?.grants.iter().any(|(id, _)| *id == approval).then_some(approval))
 }
 

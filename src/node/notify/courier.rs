@@ -5,11 +5,12 @@
 use std::time::Duration;
 
 use strongroom_config::ReceiverSettings;
-use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::audit;
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::notify::{GivenUp, NotifyAction, ReceiverRecord};
 use strongroom_domain::policy;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::trail::AuditRecord;
 use strongroom_duties::{Failure, Next};
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;
@@ -177,7 +178,7 @@ impl Courier {
         if to > self.queue.after {
             let (receiver, given_up) = (self.receiver.name.clone(), self.queue.given_up.clone());
             match self.commit(NotifyAction::Advance { receiver, to, given_up }).await? {
-                Reply::Noted => (self.queue.after, self.queue.given_up) = (to, None),
+                Reply::Done => (self.queue.after, self.queue.given_up) = (to, None),
                 other => return Err(unexpected(other)),
             }
         }

@@ -4,14 +4,20 @@
 
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
-use strongroom_domain::approvals;
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::approvals::{self, ApprovalEvent};
+use strongroom_domain::audit::Event as _;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
+use strongroom_domain::compliance::ComplianceEvent;
+use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::computers::devices::agent_record::RecoveryCause;
 use strongroom_domain::computers::exemption::ExemptionRuling;
+use strongroom_domain::denials::DenialEvent;
+use strongroom_domain::filing::KeyEvent;
+use strongroom_domain::import_log::ImportEvent;
 use strongroom_domain::policy::document::Policy;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{Identity, RequestId, Timestamp};
 use uuid::Uuid;
 
@@ -85,24 +91,28 @@ impl Message {
         let is_denied = facts.outcome == AuditOutcome::Denied;
         let is_request = matches!(
             record.event,
-            AuditEvent::ApprovalAsked { .. }
-                | AuditEvent::ExemptionRequested { .. }
-                | AuditEvent::RequestMade { .. }
+            AuditEvent::Reveals(RevealEvent::ApprovalAsked { .. })
+                | AuditEvent::Compliance(ComplianceEvent::ExemptionRequested { .. })
+                | AuditEvent::Approvals(ApprovalEvent::RequestMade { .. })
         );
         let page = match &record.event {
             _ if is_request => Some(("Approve or deny the request", "/approvals")),
-            AuditEvent::ExemptionDecided { .. } => Some(("Open the exemptions", "/exemptions")),
-            AuditEvent::MachineLost { .. } => Some(("Open the lost computers", "/computers?condition=lost")),
-            AuditEvent::MachineRetired { .. } => {
+            AuditEvent::Compliance(ComplianceEvent::ExemptionDecided { .. }) => {
+                Some(("Open the exemptions", "/exemptions"))
+            }
+            AuditEvent::Computers(ComputerEvent::MachineLost { .. }) => {
+                Some(("Open the lost computers", "/computers?condition=lost"))
+            }
+            AuditEvent::Computers(ComputerEvent::MachineRetired { .. }) => {
                 Some(("Open the retired computers", "/computers?condition=retired"))
             }
-            AuditEvent::RotationRequested { .. } => {
+            AuditEvent::Keys(KeyEvent::RotationRequested { .. }) => {
                 Some(("Open the computers that must rotate keys", "/computers?condition=rotation-due"))
             }
             _ => None,
         };
         let list = match &record.event {
-            AuditEvent::RequestMade { request, kind, .. } => {
+            AuditEvent::Approvals(ApprovalEvent::RequestMade { request, kind, .. }) => {
                 Some(RequestList { request: *request, is_growing: bulk::has_growing_list(kind) })
             }
             _ => None,
@@ -133,7 +143,7 @@ impl Message {
         policy: &Policy,
         record: &AuditRecord,
     ) -> Result<(), StateError> {
-        if let AuditEvent::ApprovalAsked { approval, .. } = &record.event
+        if let AuditEvent::Reveals(RevealEvent::ApprovalAsked { approval, .. }) = &record.event
             && let Some(request) = approvals::reveal_request(rows, *approval)?
             && let Some(why) = ApprovalCause::sentence(&ApprovalCause::of(rows, policy, &request, false))
         {
@@ -258,7 +268,9 @@ fn headline(event: &str, is_denied: bool, details: &Value) -> String {
 
 /// What has happened, and what an officer can do about it.
 fn advice(event: &AuditEvent) -> Option<(&'static str, String)> {
-    let AuditEvent::UnusualRecovery { cause, group, .. } = event else { return None };
+    let AuditEvent::Compliance(ComplianceEvent::UnusualRecovery { cause, group, .. }) = event else {
+        return None;
+    };
     let cause = match cause {
         RecoveryCause::AfterChange => {
             "the agent changed the drive's encryption settings in the week before the recovery"
@@ -280,7 +292,7 @@ fn advice(event: &AuditEvent) -> Option<(&'static str, String)> {
 /// The facts of the events of two-person control.
 fn control_facts(event: &AuditEvent) -> Vec<(&'static str, String)> {
     match event {
-        AuditEvent::RequestMade { request, what, asked_by, .. } => vec![
+        AuditEvent::Approvals(ApprovalEvent::RequestMade { request, what, asked_by, .. }) => vec![
             ("Change", what.clone()),
             ("Asked by", person(asked_by)),
             (
@@ -288,19 +300,21 @@ fn control_facts(event: &AuditEvent) -> Vec<(&'static str, String)> {
                 format!("review the request in the portal, or run: strongroom approval show {request}"),
             ),
         ],
-        AuditEvent::RequestDecided { what, asked_by, machines, .. } => {
+        AuditEvent::Approvals(ApprovalEvent::RequestDecided { what, asked_by, machines, .. }) => {
             let mut facts = vec![("Change", what.clone()), ("Asked by", person(asked_by))];
             facts.extend((*machines > 0).then(|| ("Computers", machines.to_string())));
             facts
         }
-        AuditEvent::ControlSwitched { is_on: false } => {
+        AuditEvent::Approvals(ApprovalEvent::ControlSwitched { is_on: false }) => {
             vec![(
                 "Next step",
                 "if this was not planned, switch it on again with: strongroom approval require on".to_owned(),
             )]
         }
-        AuditEvent::UsersImported { machines, .. } => vec![("Computers", machines.len().to_string())],
-        AuditEvent::BlockLifted { name } => vec![("Person", name.clone())],
+        AuditEvent::Imports(ImportEvent::UsersImported { machines, .. }) => {
+            vec![("Computers", machines.len().to_string())]
+        }
+        AuditEvent::Denials(DenialEvent::BlockLifted { name }) => vec![("Person", name.clone())],
         _ => Vec::new(),
     }
 }
@@ -320,10 +334,11 @@ fn time(at: Timestamp) -> String {
 /// When the exemption that `event` requests or approves expires.
 fn exemption_end(event: &AuditEvent) -> Option<String> {
     match event {
-        AuditEvent::ExemptionRequested { until, .. }
-        | AuditEvent::ExemptionDecided { decision: ExemptionRuling::Grant { until }, .. } => {
-            Some(until.map_or_else(|| "never".to_owned(), time))
-        }
+        AuditEvent::Compliance(ComplianceEvent::ExemptionRequested { until, .. })
+        | AuditEvent::Compliance(ComplianceEvent::ExemptionDecided {
+            decision: ExemptionRuling::Grant { until },
+            ..
+        }) => Some(until.map_or_else(|| "never".to_owned(), time)),
         _ => None,
     }
 }

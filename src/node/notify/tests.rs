@@ -4,13 +4,16 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
-use strongroom_domain::audit::{self, AuditRecord, line};
+use strongroom_domain::approvals::ApprovalEvent;
+use strongroom_domain::audit;
+use strongroom_domain::compliance::ComplianceEvent;
 use strongroom_domain::computers::devices::agent_record;
 use strongroom_domain::dispatch::Action;
 use strongroom_domain::notify::NotifyAction;
 use strongroom_domain::policy::document::Policy;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::testing::{self, TestReplica, day};
-use strongroom_domain::trail::{self, AuditEvent, event};
+use strongroom_domain::trail::{self, AuditEvent, AuditRecord, is_event};
 use strongroom_values::ids::{Role, Timestamp};
 
 use super::courier::Batch;
@@ -23,13 +26,14 @@ const HOSTILE: &str = "<!channel> <at>Ann</at> *now* [click](https://evil.exampl
 
 fn records() -> impl Iterator<Item = AuditRecord> {
     let export = include_str!("../../domain/trail/testdata/export.jsonl");
-    export.lines().filter_map(|text| Some(line::read(text).ok()?.0))
+    export.lines().filter_map(|text| Some(AuditRecord::from_line(text).ok()?.0))
 }
 
 fn hostile() -> Message {
-    let mut record =
-        records().find(|record| matches!(record.event, AuditEvent::ApprovalAsked { .. })).expect("one");
-    if let AuditEvent::ApprovalAsked { reason, .. } = &mut record.event {
+    let mut record = records()
+        .find(|record| matches!(record.event, AuditEvent::Reveals(RevealEvent::ApprovalAsked { .. })))
+        .expect("one");
+    if let AuditEvent::Reveals(RevealEvent::ApprovalAsked { reason, .. }) = &mut record.event {
         HOSTILE.clone_into(reason);
     }
     Message { mailbox: Some("desk@corp.example".to_owned()), ..Message::of(&record) }
@@ -80,14 +84,14 @@ fn the_message_about_an_unusual_recovery_names_the_next_step() {
     use agent_record::RecoveryCause;
     use trail::AuditEvent;
 
-    let event = AuditEvent::UnusualRecovery {
+    let event = AuditEvent::Compliance(ComplianceEvent::UnusualRecovery {
         machine: "PC-7".parse().unwrap(),
         cause: RecoveryCause::AfterChange,
         recovered_at: strongroom_values::ids::Timestamp(1),
         group: Some("pilot".to_owned()),
-    };
+    });
     let message = Message::of(&AuditRecord { event, ..records().next().unwrap() });
-    assert!(message.is_about("unusual-recovery") && event::is_event("unusual-recovery"));
+    assert!(message.is_about("unusual-recovery") && is_event("unusual-recovery"));
     let text = webhook::body(WebhookFormat::Slack, &sender(), &message);
     for part in ["PC-7", "the agent changed the drive", "set may_change to nothing for the group pilot"] {
         assert!(text.contains(part), "{text}");
@@ -102,23 +106,24 @@ fn approvers_are_told_what_waits_and_that_the_control_is_off() {
 
     let text = |event: AuditEvent, name: &str| {
         let message = Message::of(&AuditRecord { event, ..records().next().unwrap() });
-        assert!(message.is_about(name) && event::is_event(name));
+        assert!(message.is_about(name) && is_event(name));
         webhook::body(WebhookFormat::Slack, &sender(), &message)
     };
     let request = RequestId(uuid::Uuid::from_u128(7));
-    let made = AuditEvent::RequestMade {
+    let made = AuditEvent::Approvals(ApprovalEvent::RequestMade {
         request,
         kind: "admit-person".to_owned(),
         what: "admit <eve> as officer".to_owned(),
         asked_by: identity(Role::Officer, "olga"),
-    };
+    });
     let (waits, show) = (text(made, "request-made"), format!("approval show {request}"));
     for part in
         ["admit ‹eve› as officer", "olga (officer)", "https://keys.corp.example/approvals", show.as_str()]
     {
         assert!(waits.contains(part), "{waits}");
     }
-    let switched = |is_on| text(AuditEvent::ControlSwitched { is_on }, "control-switched");
+    let switched =
+        |is_on| text(AuditEvent::Approvals(ApprovalEvent::ControlSwitched { is_on }), "control-switched");
     assert!(switched(false).contains("switched off") && switched(false).contains("approval require on"));
     assert!(switched(true).contains("switched on") && !switched(true).contains("/approvals"));
 }

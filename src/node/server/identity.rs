@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use strongroom_config::{Config, IdentityFile};
+use strongroom_domain::cluster;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::cluster::{self, KeyringRecord};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_util::private_file;
 
 use super::ServerError;

@@ -30,9 +30,10 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use strongroom_config::{Config, DirectorySettings, NodeLimits, TrustedProxies};
 use strongroom_domain::callers::source::{Credential, Source};
+use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::cluster::members::Initialize;
-use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_protocol::tls::ca::CRL_FILE;
 use strongroom_protocol::tls::{RevocationFile, Tls, TlsError, TlsPaths, WebTls};
 use strongroom_replication::ReplicaOptions;
@@ -312,7 +313,7 @@ async fn initialize_node(
     };
     node.membership.form_cluster().await?;
     match node.propose(&command).await?.reply {
-        Reply::Initialized => Ok(cluster),
+        Reply::Done => Ok(cluster),
         Reply::Refused(refusal) => Err(NodeError::from(refusal).into()),
         other => Err(NodeError::Fatal(format!(
             "creating the cluster returned an unexpected result ({other:?}). This is a bug: report it with \

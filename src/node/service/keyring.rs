@@ -1,8 +1,8 @@
 //! The offline recipients.
 
 use strongroom_domain::callers::Operation;
-use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_protocol::proto::{

@@ -5,14 +5,13 @@ use strongroom_domain::callers::Operation;
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_domain::reveals::briefing::Briefing;
 use strongroom_domain::reveals::journal::{DegradedDecision, JournalEvent};
 use strongroom_domain::state::Rows;
 use strongroom_domain::{approvals, policy};
-use strongroom_protocol::proto;
 use strongroom_protocol::proto::{
-    DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest, ListApprovalsResponse,
+    self, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest, ListApprovalsResponse,
     SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
 };
 use strongroom_values::ids::{Invalid, RequestId};

@@ -224,7 +224,7 @@ impl Service {
             let committed = self.node.propose(&self.node.own_command(store(heading.clone(), part))).await?;
             self.node.wait_applied(committed.position.index).await?;
             match committed.reply {
-                Reply::ListPartStored => {}
+                Reply::Done => {}
                 Reply::Refused(refusal) => return Ok(Some(refusal.message())),
                 // Another node sends this list, or a newer one.
                 _ => break,

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use strongroom_domain::callers::source::Source;
 use strongroom_domain::cluster::members::NODE_ADDRESS_MAX_BYTES;
-use strongroom_domain::cluster::{self, KeyringRecord, ResealRecord};
+use strongroom_domain::cluster::{self, ResealRecord};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::policy::Domains;
 use strongroom_domain::policy::reason::check_reason;
 use strongroom_domain::reveals::Reveal;

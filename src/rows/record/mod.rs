@@ -20,6 +20,10 @@ use crate::encoding::{FormatError, USUAL_BYTES, VALUE_MAX_BYTES};
 /// The first byte of a record. It differs from the [version of the fixed encoding](crate::encoding::VERSION).
 pub const VERSION: u8 = 2;
 
+/// The name for `#[serde(rename)]` of an enum whose variants are written with their names. They can then be reordered or
+/// moved to another enum, but not renamed.
+pub const NAMED: &str = "$named";
+
 /// Encodes `value`, with the version in front.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(USUAL_BYTES);

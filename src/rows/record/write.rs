@@ -29,9 +29,13 @@ fn known(length: Option<usize>) -> Result<u32, Error> {
 
 impl Writer<'_> {
     /// Begins a variant with content.
-    fn variant(&mut self, number: u32) -> Result<&mut Self, Error> {
+    fn variant(&mut self, of: &str, number: u32, name: &str) -> Result<&mut Self, Error> {
         written(encode::write_map_len(self.0, 1))?;
-        self.serialize_u32(number).map(|()| self)
+        self.identifier(of, number, name).map(|()| self)
+    }
+
+    fn identifier(&mut self, of: &str, number: u32, name: &str) -> Written {
+        if of == super::NAMED { self.serialize_str(name) } else { self.serialize_u32(number) }
     }
 }
 
@@ -139,38 +143,38 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
         self.serialize_map(Some(length))
     }
 
-    fn serialize_unit_variant(self, _: &str, number: u32, _: &str) -> Written {
-        self.serialize_u32(number)
+    fn serialize_unit_variant(self, of: &str, number: u32, name: &str) -> Written {
+        self.identifier(of, number, name)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
-        _: &str,
+        of: &str,
         number: u32,
-        _: &str,
+        name: &str,
         value: &T,
     ) -> Written {
-        value.serialize(self.variant(number)?)
+        value.serialize(self.variant(of, number, name)?)
     }
 
     fn serialize_tuple_variant(
         self,
-        _: &str,
+        of: &str,
         number: u32,
-        _: &str,
+        name: &str,
         length: usize,
     ) -> Result<Entries<'w, 'a>, Error> {
-        self.variant(number)?.serialize_tuple(length)
+        self.variant(of, number, name)?.serialize_tuple(length)
     }
 
     fn serialize_struct_variant(
         self,
-        _: &str,
+        of: &str,
         number: u32,
-        _: &str,
+        name: &str,
         length: usize,
     ) -> Result<Entries<'w, 'a>, Error> {
-        self.variant(number)?.serialize_map(Some(length))
+        self.variant(of, number, name)?.serialize_map(Some(length))
     }
 }
 

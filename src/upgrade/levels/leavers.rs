@@ -2,15 +2,16 @@
 //! proposal.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::audit::lookup::AUDIT_PAGE_MAX;
 use strongroom_domain::computers::UserMachine;
+use strongroom_domain::people::PersonEvent;
 use strongroom_domain::people::UserNames;
 use strongroom_domain::people::departures::{note_freed, note_left};
 use strongroom_domain::state::keyed::KeyedRow;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{RowsExt as _, State, StateError, Table};
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_values::ids::{Timestamp, UserName};
 
 /// 0.3.0 or 0.4.0 had begun to store these releases, and has not finished.
@@ -41,16 +42,18 @@ pub(super) fn store_releases(
     {
         after = last.sequence;
         for AuditRecord { at, event, .. } in page {
-            if let AuditEvent::AccountSwitched { name, is_enabled: true } = &event {
+            if let AuditEvent::People(PersonEvent::AccountSwitched { name, is_enabled: true }) = &event {
                 unsure.extend(UserNames::in_force(state, name)?.current().cloned());
             }
             // Level 12 has no row for an erasure.
-            if let AuditEvent::PersonForgotten { name, .. } = &event
+            if let AuditEvent::People(PersonEvent::PersonForgotten { name, .. }) = &event
                 && at <= until
             {
                 note_left(state, std::slice::from_ref(name), at)?;
             }
-            let AuditEvent::PersonReleased { names, machines, .. } = event else { continue };
+            let AuditEvent::People(PersonEvent::PersonReleased { names, machines, .. }) = event else {
+                continue;
+            };
             if at > until || !(is_of_level_12 || is_unfinished) {
                 continue;
             }

@@ -14,7 +14,6 @@
 mod computers;
 mod leavers;
 mod past;
-mod replies;
 mod requests;
 mod secrets;
 
@@ -71,10 +70,10 @@ pub fn raise_level(
     let at = at.max(Timestamp(audit::heads(state)?.last_stamp.0.saturating_add(1)));
     note_review(state, before, at)?;
     secrets::index(state, before < OF_0_2, at)?;
-    replies::limit_repeats(state)?;
     if before < OF_0_3 {
         requests::queue(state, at)?;
     }
+    requests::end_void(state)?;
     set_level(state, before, at)?;
     let FeatureLevelRecord { raised_at, .. } = state.required(ONLY_ROW)?;
     let unsure_names = leavers::store_releases(state, before == OF_0_2, raised_at)?;

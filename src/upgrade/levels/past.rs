@@ -3,18 +3,19 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::audit::{self, AuditRecord, kind};
+use strongroom_domain::audit::{self, Event as _};
 use strongroom_domain::compliance::rules::{FormerPolicy, StoredPolicy};
+use strongroom_domain::compliance::{self, ComplianceEvent};
 use strongroom_domain::computers::devices::Sender;
 use strongroom_domain::computers::devices::enrolled::EnrolmentKeyRecord;
 use strongroom_domain::computers::past::{self, Fact, Users};
 use strongroom_domain::computers::{self, MachineAccess, MachineRecord};
-use strongroom_domain::enrolment::RevokedKeys;
+use strongroom_domain::enrolment::{EnrolmentEvent, RevokedKeys};
 use strongroom_domain::policy::document::Policy;
+use strongroom_domain::policy::{self, PolicyEvent};
 use strongroom_domain::state::{Rows, RowsExt as _, State, StateError};
-use strongroom_domain::trail::AuditEvent;
 use strongroom_domain::trail::query::{Filter, Window};
-use strongroom_domain::{compliance, policy};
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::Timestamp;
 
 /// Stores the former policies and the revoked enrolment keys, for an upgrade at the time `at`.
@@ -24,7 +25,10 @@ pub(super) fn store_rules(state: &mut dyn State, at: Timestamp) -> Result<(), St
     for key in
         state.rows::<EnrolmentKeyRecord>(&[], None, usize::MAX)?.iter().filter(|key| key.revokes_devices)
     {
-        let event = AuditEvent::EnrolmentKeyRevoked { enrolment_key: key.id, with_devices: true };
+        let event = AuditEvent::Enrolment(EnrolmentEvent::EnrolmentKeyRevoked {
+            enrolment_key: key.id,
+            with_devices: true,
+        });
         // If its record has expired, the key may have been revoked at any time.
         let since =
             records.iter().find(|record| record.event == event).map_or(Timestamp(0), |record| record.at);
@@ -34,14 +38,15 @@ pub(super) fn store_rules(state: &mut dyn State, at: Timestamp) -> Result<(), St
 }
 
 fn changes_of_rules(rows: &dyn Rows) -> Result<Vec<AuditRecord>, StateError> {
-    use kind::EventKind::{Enrolment, Policy};
+    use audit::EventKind::{Enrolment, Policy};
     let filter = Filter { kinds: vec![Policy, Enrolment], ..Filter::default() };
     let mut window = Window { after: 0, to: audit::heads(rows)?.audit.sequence }.within(rows, &filter)?;
     let mut records = Vec::new();
     while !window.is_empty() {
         let page = window.next_records(rows, &filter, false)?.into_iter();
         let is_wanted = |event: &AuditEvent| {
-            event.kind() == Policy || matches!(event, AuditEvent::EnrolmentKeyRevoked { .. })
+            event.kind() == Policy
+                || matches!(event, AuditEvent::Enrolment(EnrolmentEvent::EnrolmentKeyRevoked { .. }))
         };
         records.extend(page.filter(|record| is_wanted(&record.event)));
     }
@@ -52,11 +57,11 @@ fn store_policies(state: &mut dyn State, records: &[AuditRecord], at: Timestamp)
     let (present, default) = (StoredPolicy::read(state)?, StoredPolicy::of(None, &Policy::default()));
     // Before its first record that has not expired, a policy is known only if that record has its first version.
     let first_compliance = records.iter().find_map(|record| match record.event {
-        AuditEvent::CompliancePolicySet { version, .. } => Some(version),
+        AuditEvent::Compliance(ComplianceEvent::CompliancePolicySet { version, .. }) => Some(version),
         _ => None,
     });
     let first_access = records.iter().find_map(|record| match record.event {
-        AuditEvent::PolicySet { version, .. } => Some(version),
+        AuditEvent::Policy(PolicyEvent::PolicySet { version, .. }) => Some(version),
         _ => None,
     });
     let mut compliance = match first_compliance {
@@ -77,10 +82,10 @@ fn store_policies(state: &mut dyn State, records: &[AuditRecord], at: Timestamp)
     for record in records {
         let known = compliance.clone().zip(groups.clone());
         match &record.event {
-            AuditEvent::CompliancePolicySet { version, policy } => {
+            AuditEvent::Compliance(ComplianceEvent::CompliancePolicySet { version, policy }) => {
                 compliance = Some((*version, policy.clone()))
             }
-            AuditEvent::PolicySet { policy, .. } => {
+            AuditEvent::Policy(PolicyEvent::PolicySet { policy, .. }) => {
                 groups = Policy::stored(policy).ok().map(|set| StoredPolicy::groups_in(&set))
             }
             _ => continue,

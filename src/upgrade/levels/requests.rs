@@ -4,15 +4,22 @@
 
 use strongroom_domain::approvals::request::{REQUESTS_MAX, UserChange};
 use strongroom_domain::approvals::{Listed, Request, RequestedAction};
+use strongroom_domain::audit;
 use strongroom_domain::audit::lookup::AUDIT_PAGE_MAX;
-use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::backups::BackupEvent;
 use strongroom_domain::callers::invitee::is_meant;
+use strongroom_domain::cluster::ClusterEvent;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::computers;
+use strongroom_domain::computers::ComputerEvent;
+use strongroom_domain::people::PersonEvent;
+use strongroom_domain::people::invitations::InvitationRecord;
+use strongroom_domain::policy;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_values::ids::{Identity, MachineId, RequestId, Timestamp};
 use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 
@@ -76,7 +83,7 @@ fn read_trail(state: &dyn Rows, newest: u64) -> Result<Vec<EarlierRequest>, Stat
         after = last.sequence;
         for AuditRecord { by, at, event, .. } in page {
             match event {
-                AuditEvent::PurgeRequested { machine } => {
+                AuditEvent::Computers(ComputerEvent::PurgeRequested { machine }) => {
                     pending.push(EarlierRequest {
                         deed: RequestedAction::Purge,
                         machine: Some(machine),
@@ -84,7 +91,7 @@ fn read_trail(state: &dyn Rows, newest: u64) -> Result<Vec<EarlierRequest>, Stat
                         at,
                     });
                 }
-                AuditEvent::RecipientRequested { recipient } => {
+                AuditEvent::Cluster(ClusterEvent::RecipientRequested { recipient }) => {
                     pending.push(EarlierRequest {
                         deed: RequestedAction::AddRecipient { recipient },
                         machine: None,
@@ -92,13 +99,14 @@ fn read_trail(state: &dyn Rows, newest: u64) -> Result<Vec<EarlierRequest>, Stat
                         at,
                     });
                 }
-                AuditEvent::AccessRevoked { name, .. } => {
+                AuditEvent::People(PersonEvent::AccessRevoked { name, .. }) => {
                     pending.retain(|asked| !is_meant(&asked.by.name, &name))
                 }
-                AuditEvent::PersonReleased { name, .. } => {
+                AuditEvent::People(PersonEvent::PersonReleased { name, .. }) => {
                     pending.retain(|asked| asked.by.person() != name.name().to_lowercase());
                 }
-                AuditEvent::ClusterRestored { .. } | AuditEvent::ClusterRecovered { .. } => pending.clear(),
+                AuditEvent::Backups(BackupEvent::ClusterRestored { .. })
+                | AuditEvent::Backups(BackupEvent::ClusterRecovered { .. }) => pending.clear(),
                 _ => {}
             }
         }
@@ -108,9 +116,11 @@ fn read_trail(state: &dyn Rows, newest: u64) -> Result<Vec<EarlierRequest>, Stat
 
 fn still_waits(state: &dyn Rows, asked: &EarlierRequest, at: Timestamp) -> Result<bool, StateError> {
     if let RequestedAction::AddRecipient { recipient } = &asked.deed {
-        let OfflineRecipients(recipients) = OfflineRecipients::read(state, at)?;
+        let recipients = state.row(ONLY_ROW)?.map_or_else(Vec::new, |OfflineRecipients(stored)| stored);
         return Ok(recipients.iter().any(|entry| {
-            entry.recipient == *recipient && entry.since == asked.at && entry.waits_until().is_some()
+            entry.recipient == *recipient
+                && entry.since == asked.at
+                && entry.waits_until().is_some_and(|until| at < until)
         }));
     }
     let access = asked.machine.as_ref().map(|id| computers::access(state, id)).transpose()?.flatten();
@@ -118,4 +128,24 @@ fn still_waits(state: &dyn Rows, asked: &EarlierRequest, at: Timestamp) -> Resul
         access.life.purge_asked_by(at).is_some()
             && access.life.purge_request == Some((asked.by.clone(), asked.at))
     }))
+}
+
+/// Earlier releases have looked at each read whether the policy or the invitation of a request was still the same. Today a
+/// request ends with them.
+pub(super) fn end_void(state: &mut dyn State) -> Result<(), StateError> {
+    let now = audit::heads(state)?.last_stamp;
+    for request in Request::queue(state, now)? {
+        let end = match &request.deed {
+            RequestedAction::SetPolicy { replaces, .. } => {
+                (policy::policy_version(state)? == *replaces).then_some(request.expires_at)
+            }
+            RequestedAction::Admit { invitation, .. } => {
+                InvitationRecord::open_until(state, *invitation, now)?
+            }
+            _ => continue,
+        };
+        let key = request.row_key();
+        Request { expires_at: end.unwrap_or_default().min(request.expires_at), ..request }.put(state, &key);
+    }
+    Ok(())
 }

@@ -10,6 +10,7 @@
 pub(crate) mod access;
 pub(crate) mod audit;
 pub(crate) mod edit;
+pub(crate) mod replies;
 #[cfg(test)]
 pub(crate) mod testing;
 

@@ -40,6 +40,8 @@ fn shape_of(name: &str) -> Shape {
         "Vec" => Shape::List(shape_of(inner(path.len())).into()),
         "Added" => Shape::Choice(Vec::new()),
         "Logged" => Shape::Named("Command".to_owned()),
+        "OldReply" => Shape::Named("Reply".to_owned()),
+        "Record" => Shape::Named("AuditRecord".to_owned()),
         "Replaced" => Shape::Named("Action".to_owned()),
         "Written" => shape_of("Vec<(u8, Vec<u8>, Vec<u8>)>"),
         name => Shape::Named(name.to_owned()),

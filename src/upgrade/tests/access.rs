@@ -3,6 +3,7 @@
 use strongroom_domain::access::commands::MachineChange;
 use strongroom_domain::callers::reason::EndCause;
 use strongroom_domain::callers::source::Subject;
+use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::computers::MachineAccess;
 use strongroom_domain::computers::devices::system_volume::SystemVolume;
 use strongroom_domain::computers::devices::{KnownDevice, TrustLevel};
@@ -11,13 +12,16 @@ use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::dispatch::AccessAction;
 use strongroom_domain::import_log::ImportOutcome;
 use strongroom_domain::people::Person;
+use strongroom_domain::people::PersonEvent;
 use strongroom_domain::people::person::{Binding, NameSource, PersonName};
 use strongroom_domain::reveals::decide::RepeatLimit;
+use strongroom_domain::ties::TieEvent;
 use strongroom_domain::ties::assignments::{AssignedBy, Assignment, Assignments, Imports};
 use strongroom_rows::TablesMut as _;
 use strongroom_values::ids::{DeviceId, PersonId, UserName};
 use strongroom_values::words::TpmState;
 
+use super::OldReply;
 use super::*;
 
 /// The variants and tables that have their vectors here.
@@ -55,8 +59,9 @@ fn commands_and_their_replies_keep_decoding() {
     let shown = Revealed { key_id: key_id(), audit_sequence: 13, at: Timestamp(9), position: position() };
     let limit =
         RepeatLimit { shown_at: Timestamp(8), approved_until: Some(Timestamp(10)), policy_version: 3 };
-    let imported = Reply::PeopleImported(vec![ImportOutcome::Noted]);
-    let replies = vec![Reply::AccessChanged, imported, Reply::Unfinished, Reply::Repeatable(shown, limit)];
+    let imported = OldReply::PeopleImported(vec![ImportOutcome::Noted]);
+    let replies =
+        vec![OldReply::AccessChanged, imported, OldReply::Unfinished, OldReply::Repeatable(shown, limit)];
     check("access replies", &replies);
 }
 
@@ -136,13 +141,25 @@ fn rows_keep_decoding() {
 #[test]
 fn audit_events_keep_decoding() {
     let events = vec![
-        AuditEvent::UserAdded { machine: machine(), user: user(), key_id: None },
-        AuditEvent::UserRemoved { machine: machine(), user: user(), to_rotate: vec![key_id()] },
-        AuditEvent::DeviceSettled { machine: machine(), device: DEVICE, accepted: true },
-        AuditEvent::MachineReleased { machine: machine() },
-        AuditEvent::PersonBound { name: user(), other_names: vec![user()], denied: Some("no".to_owned()) },
-        AuditEvent::PeopleImported { people: vec![vec![user()]] },
-        AuditEvent::PersonReleased { name: user(), names: vec![user()], machines: 2 },
+        AuditEvent::Ties(TieEvent::UserAdded { machine: machine(), user: user(), key_id: None }),
+        AuditEvent::Ties(TieEvent::UserRemoved {
+            machine: machine(),
+            user: user(),
+            to_rotate: vec![key_id()],
+        }),
+        AuditEvent::Computers(ComputerEvent::DeviceSettled {
+            machine: machine(),
+            device: DEVICE,
+            accepted: true,
+        }),
+        AuditEvent::Computers(ComputerEvent::MachineReleased { machine: machine() }),
+        AuditEvent::People(PersonEvent::PersonBound {
+            name: user(),
+            other_names: vec![user()],
+            denied: Some("no".to_owned()),
+        }),
+        AuditEvent::People(PersonEvent::PeopleImported { people: vec![vec![user()]] }),
+        AuditEvent::People(PersonEvent::PersonReleased { name: user(), names: vec![user()], machines: 2 }),
     ];
     check("access events", &events);
 }

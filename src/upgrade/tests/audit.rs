@@ -1,10 +1,10 @@
 //! Old audit records are copied with their lines and hashes.
 
-use strongroom_domain::audit::{AuditRecord, line};
+use strongroom_domain::backups::BackupEvent;
 use strongroom_domain::callers::denial::Denial;
 use strongroom_domain::callers::source::Subject;
 use strongroom_domain::state::rows::number_key;
-use strongroom_domain::trail::{AuditEvent, follow};
+use strongroom_domain::trail::{AuditEvent, AuditRecord, follow};
 use strongroom_rows::TablesMut as _;
 use strongroom_trail::{BrokenChain, ChainHead};
 use strongroom_values::ids::Role;
@@ -33,26 +33,26 @@ fn old_rows(records: impl IntoIterator<Item = AuditRecord>) -> RawRows {
 }
 
 fn copied() -> Vec<AuditRecord> {
-    old_rows(lines().map(|text| line::read(text).unwrap().0)).loaded().all()
+    old_rows(lines().map(|text| AuditRecord::from_line(text).unwrap().0)).loaded().all()
 }
 
 #[test]
 fn every_event_keeps_its_line_and_its_hash_whatever_it_is_read_as() {
     let records = copied();
     let read_otherwise = |record: &AuditRecord| {
-        let other = AuditRecord { event: AuditEvent::BackupExported, ..record.clone() };
+        let other = AuditRecord { event: AuditEvent::Backups(BackupEvent::BackupExported), ..record.clone() };
         (other.line(), other.hash())
     };
-    let expected = lines().map(|text| (text.to_owned(), line::read(text).unwrap().1));
+    let expected = lines().map(|text| (text.to_owned(), AuditRecord::from_line(text).unwrap().1));
     assert_eq!(Vec::from_iter(records.iter().map(read_otherwise)), Vec::from_iter(expected));
-    let (_, hash) = line::read(lines().last().unwrap()).unwrap();
+    let (_, hash) = AuditRecord::from_line(lines().last().unwrap()).unwrap();
     assert_eq!(follow(&records, ChainHead::default()), Ok(ChainHead { sequence: LINES_OF_0_4 as u64, hash }));
 }
 
 #[test]
 fn the_space_for_the_lines_is_not_underestimated() {
-    let estimate =
-        bytes_of_lines(&old_rows(lines().map(|text| line::read(text).unwrap().0))).unwrap() as usize;
+    let estimate = bytes_of_lines(&old_rows(lines().map(|text| AuditRecord::from_line(text).unwrap().0)))
+        .unwrap() as usize;
     let real: usize = lines().map(str::len).sum();
     assert!((real..real * 3 / 2).contains(&estimate), "{estimate} for {real}");
 }
@@ -61,7 +61,7 @@ fn the_space_for_the_lines_is_not_underestimated() {
 fn the_line_of_a_caller_with_an_account_is_the_one_that_0_4_0_has_exported() {
     let subject = Subject::new("https://login.corp.example", "a subject=b").unwrap();
     let with_account = |text| {
-        let (record, _) = line::read(text).unwrap();
+        let (record, _) = AuditRecord::from_line(text).unwrap();
         AuditRecord { source: record.source.with_subject(&subject), ..record }
     };
     // The tests of the domain pin what today's code writes for these to the hashes of 0.4.0.
@@ -74,7 +74,7 @@ fn the_line_of_a_caller_with_an_account_is_the_one_that_0_4_0_has_exported() {
 #[test]
 fn a_copy_that_is_altered_or_moved_breaks_the_chain() {
     let forgeries: [fn(&mut [AuditRecord]); 5] = [
-        |records| records[3].event = AuditEvent::BackupExported,
+        |records| records[3].event = AuditEvent::Backups(BackupEvent::BackupExported),
         |records| records[3].by.name.push('x'),
         |records| records[3].copied = Some(records[3].line().replace("\"allowed\"", "\"denied\"")),
         |records| records[3].copied = records[4].copied.clone(),

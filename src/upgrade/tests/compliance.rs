@@ -1,9 +1,8 @@
 //! Golden vectors of compliance: what was once written must keep decoding, from the first tagged release on.
 
-use strongroom_domain::audit::AuditRecord;
-use strongroom_domain::compliance::CompliancePolicyRecord;
 use strongroom_domain::compliance::exemptions::{DecideExemption, ExemptionTally, RequestExemption};
 use strongroom_domain::compliance::upload::Contact;
+use strongroom_domain::compliance::{ComplianceEvent, CompliancePolicyRecord};
 use strongroom_domain::computers::MachineRecord;
 use strongroom_domain::computers::exemption::{
     EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
@@ -15,12 +14,12 @@ use strongroom_domain::computers::reported::{
     Code, ComplianceChange, ComplianceRecord, DeviceError, DevicePolicy, HistoryIndex, LastContact,
     LastReport, MachineReport, Moment, ReportTime, VolumeReport,
 };
-use strongroom_domain::context::requests::RequestRow;
+use strongroom_domain::context::requests::Remembered;
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::import_log::ImportOutcome;
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::testing::plain;
-use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
 use strongroom_values::inventory::{Description, ImportedMachine};
 use strongroom_values::refusal::Refusal;
@@ -211,12 +210,19 @@ fn records_and_replies_of_compliance_keep_decoding() {
     let audit = |event| AuditRecord { by: officer(), ..super::audit_record(event) };
     let (machine, ExemptionRequest { id: exemption, by: asked_by, reason, until, .. }) =
         (report().machine, request());
-    let requested = AuditEvent::ExemptionRequested { exemption, machine: machine.clone(), reason, until };
+    let requested = AuditEvent::Compliance(ComplianceEvent::ExemptionRequested {
+        exemption,
+        machine: machine.clone(),
+        reason,
+        until,
+    });
     check("row audit exemption-requested", &audit(requested));
     let decision = ExemptionRuling::Grant { until };
-    let decided = AuditEvent::ExemptionDecided { exemption, machine, asked_by, decision };
+    let decided =
+        AuditEvent::Compliance(ComplianceEvent::ExemptionDecided { exemption, machine, asked_by, decision });
     check("row audit exemption-decided", &audit(decided));
-    let set = AuditEvent::CompliancePolicySet { version: 2, policy: "{}".to_owned() };
+    let set =
+        AuditEvent::Compliance(ComplianceEvent::CompliancePolicySet { version: 2, policy: "{}".to_owned() });
     check("row audit compliance-policy-set", &audit(set));
 
     let outcomes = vec![
@@ -226,10 +232,15 @@ fn records_and_replies_of_compliance_keep_decoding() {
     ];
     check("reply machines-imported", &Reply::MachinesImported(outcomes));
 
-    let remembered = |reply| RequestRow { request: exemption, ..super::request_row(reply) };
-    check("row request exemption-requested", &remembered(Reply::ExemptionRequested { exemption }));
-    check("row request exemption-decided", &remembered(Reply::ExemptionDecided));
-    check("row request compliance-policy-set", &remembered(Reply::CompliancePolicySet { version: 2 }));
+    super::check_reply(
+        "row request exemption-requested",
+        &Remembered::of(&Reply::ExemptionRequested { exemption }),
+    );
+    super::check_reply("row request exemption-decided", &Remembered::of(&Reply::ExemptionDecided));
+    super::check_reply(
+        "row request compliance-policy-set",
+        &Remembered::of(&Reply::CompliancePolicySet { version: 2 }),
+    );
 }
 
 /// A million machines with unchanged reports write this row a million times a day, and no other.

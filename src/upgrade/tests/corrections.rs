@@ -1,11 +1,16 @@
 //! Golden vectors of corrections, imports and the sources of keys.
 
+use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::computers::life::RetiredBy;
 use strongroom_domain::corrections::Correction;
+use strongroom_domain::filing::KeyEvent;
+use strongroom_domain::import_log::ImportEvent;
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::imports::key_rows::ImportedKey;
 use strongroom_domain::keys::sources::{KeyClaim, KeySources, SecretRecord, Withdrawal};
+use strongroom_domain::people::PersonEvent;
 use strongroom_domain::salvage::unapplied::Unapplied;
+use strongroom_domain::ties::TieEvent;
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::ids::UserName;
 use strongroom_values::inventory::{Description, ImportedMachine};
@@ -113,36 +118,44 @@ fn rows_keep_decoding() {
 fn audit_events_keep_decoding() {
     let (key_id, import, reason) = (key_id(), Some(IMPORT), || "why".to_owned());
     let events = vec![
-        AuditEvent::ImportBegun { import: IMPORT },
-        AuditEvent::ImportUndone { import: IMPORT },
-        AuditEvent::UsersRestored { machine: machine(), users: vec![user()], import: IMPORT },
-        AuditEvent::KeyStateChanged {
+        AuditEvent::Imports(ImportEvent::ImportBegun { import: IMPORT }),
+        AuditEvent::Imports(ImportEvent::ImportUndone { import: IMPORT }),
+        AuditEvent::Ties(TieEvent::UsersRestored { machine: machine(), users: vec![user()], import: IMPORT }),
+        AuditEvent::Keys(KeyEvent::KeyStateChanged {
             key_id,
             machine: machine(),
             state: KeyState::Withdrawn,
             reason: reason(),
             import,
-        },
-        AuditEvent::KeyMoved {
+        }),
+        AuditEvent::Keys(KeyEvent::KeyMoved {
             key_id,
             machine: machine(),
             from_key_id: key_id,
             from_machine: other(),
             import,
-        },
-        AuditEvent::MachineRenamed { machine: machine(), name: other() },
-        AuditEvent::MachineRetired { machine: machine(), cause: RetiredBy::Import, reason: reason() },
-        AuditEvent::MachineLost {
+        }),
+        AuditEvent::Computers(ComputerEvent::MachineRenamed { machine: machine(), name: other() }),
+        AuditEvent::Computers(ComputerEvent::MachineRetired {
+            machine: machine(),
+            cause: RetiredBy::Import,
+            reason: reason(),
+        }),
+        AuditEvent::Computers(ComputerEvent::MachineLost {
             machine: machine(),
             lost_at: Timestamp(1),
             reason: reason(),
             was_encrypted: Some(true),
-        },
-        AuditEvent::MachineReactivated { machine: machine() },
-        AuditEvent::RotationRequested { machine: machine(), to_rotate: vec![key_id] },
-        AuditEvent::PurgeRequested { machine: machine() },
-        AuditEvent::MachinePurged { machine: machine(), asked_by: asked_by(), keys: vec![key_id] },
-        AuditEvent::PersonForgotten { name: user(), machines: 2 },
+        }),
+        AuditEvent::Computers(ComputerEvent::MachineReactivated { machine: machine() }),
+        AuditEvent::Keys(KeyEvent::RotationRequested { machine: machine(), to_rotate: vec![key_id] }),
+        AuditEvent::Computers(ComputerEvent::PurgeRequested { machine: machine() }),
+        AuditEvent::Computers(ComputerEvent::MachinePurged {
+            machine: machine(),
+            asked_by: asked_by(),
+            keys: vec![key_id],
+        }),
+        AuditEvent::People(PersonEvent::PersonForgotten { name: user(), machines: 2 }),
     ];
     check("correction events", &events);
 }

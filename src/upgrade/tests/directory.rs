@@ -4,13 +4,14 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::callers::source::Credential;
+use strongroom_domain::cluster::ClusterEvent;
 use strongroom_domain::dispatch::{Action, Command};
 use strongroom_domain::keys;
 use strongroom_domain::salvage::unapplied::Unapplied;
 use strongroom_domain::testing::{command, escrow, initialize};
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_replication::storage::{Keeper, Storage, StorageOptions};
 use strongroom_store::directory::DataDir;
 use strongroom_store::log::{Log, LogOptions, StoredVote};
@@ -125,7 +126,10 @@ async fn a_promise_and_a_proposal_outlast_a_restart_and_the_trail_tells_of_the_u
     assert!(cut_over.is_none() && keys(&storage) == 3);
     let trail = AuditRecord::after(&storage.state_store.view().unwrap(), 0, 9).unwrap();
     let [.., before, last] = &trail[..] else { panic!("{trail:?}") };
-    assert_eq!(last.event, AuditEvent::ClusterUpgraded { from_level: 1, executed_again: 4 });
+    assert_eq!(
+        last.event,
+        AuditEvent::Cluster(ClusterEvent::ClusterUpgraded { from_level: 1, executed_again: 4 })
+    );
     assert_eq!((last.previous, last.at), (before.head().hash, NOW));
 }
 

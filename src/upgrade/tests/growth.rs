@@ -1,12 +1,14 @@
 //! Golden vectors of what the releases after 0.2.0 have added.
 
 use serde::Deserialize;
-use strongroom_domain::approvals::{self, switch};
+use strongroom_domain::approvals::{self, ApprovalEvent, switch};
 use strongroom_domain::callers::denial::Denial;
 use strongroom_domain::callers::reason;
 use strongroom_domain::callers::scope::Scope;
 use strongroom_domain::callers::source::{Credential, Subject};
+use strongroom_domain::cluster::ClusterEvent;
 use strongroom_domain::cluster::members::NodePlace;
+use strongroom_domain::compliance::ComplianceEvent;
 use strongroom_domain::computers::devices::agent_record::{
     AgentRecord, Doubt, OtherReport, Recovery, RecoveryCause,
 };
@@ -14,19 +16,21 @@ use strongroom_domain::computers::devices::enrolled::Namesakes;
 use strongroom_domain::computers::names::labels;
 use strongroom_domain::computers::reported::agent::{AgentReport, HardwareTest, SecureBootBinding};
 use strongroom_domain::computers::usage::{self, Installation, LockedKey, Usage};
+use strongroom_domain::context::requests::Remembered;
+use strongroom_domain::denials::DenialEvent;
 use strongroom_domain::dispatch::{self, Action};
-use strongroom_domain::import_log::{limit, totals};
+use strongroom_domain::import_log::{ImportEvent, limit, totals};
 use strongroom_domain::imports::sources::SourceLink;
 use strongroom_domain::keys::past::KeyPast;
-use strongroom_domain::people::links;
+use strongroom_domain::people::{PersonEvent, links};
 use strongroom_domain::reveals::many::wave;
-use strongroom_domain::revocation;
 use strongroom_domain::salvage::{
     self, Change, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange,
 };
 use strongroom_domain::state::decision::Decision;
 use strongroom_domain::state::keyed::{Keyed, KeyedRow};
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::{directory, revocation};
 use strongroom_rows::TablesMut as _;
 use strongroom_values::ids::DeviceId;
 
@@ -71,7 +75,8 @@ fn a_move_of_a_node_keeps_decoding() {
     let place = NodePlace { node: 2, peer_address, api_address, zone };
     let action: Action = Action::MoveNode(place.clone());
     let NodePlace { node, peer_address, api_address, zone } = place;
-    let event: AuditEvent = AuditEvent::NodeMoved { node, peer_address, api_address, zone };
+    let event: AuditEvent =
+        AuditEvent::Cluster(ClusterEvent::NodeMoved { node, peer_address, api_address, zone });
     check("node moved", &(action, event));
 }
 
@@ -105,8 +110,8 @@ fn the_facts_about_devices_keep_decoding() {
 /// The changes are written as 0.4.0 had them.
 #[test]
 fn salvaged_changes_of_kinds_that_have_changed_or_are_gone_keep_decoding() {
+    use reason::EndCause;
     use rmpv::Value;
-    use strongroom_domain::callers::reason::EndCause;
     use strongroom_domain::ties::assignments::{AssignedBy, Assignment};
 
     let record = |fields: &[(&str, Value)]| {
@@ -248,18 +253,23 @@ fn two_person_control_keeps_decoding() {
     let reveal = Reveal { key_id: KeyId(id.0), user: Some(name()), reason: text() };
     let actions = [Action::RequireApproval(true), Action::Escalate(reveal), Action::LiftBlock(text())];
     let events = [
-        AuditEvent::ControlSwitched { is_on: true },
-        AuditEvent::RequestMade { request: id, kind: text(), what: text(), asked_by: by.clone() },
-        AuditEvent::RequestDecided {
+        AuditEvent::Approvals(ApprovalEvent::ControlSwitched { is_on: true }),
+        AuditEvent::Approvals(ApprovalEvent::RequestMade {
+            request: id,
+            kind: text(),
+            what: text(),
+            asked_by: by.clone(),
+        }),
+        AuditEvent::Approvals(ApprovalEvent::RequestDecided {
             request: id,
             kind: text(),
             what: text(),
             machines: 1,
             asked_by: by,
             granted: true,
-        },
-        AuditEvent::UsersImported { import: Some(id), machines: vec![listed] },
-        AuditEvent::BlockLifted { name: text() },
+        }),
+        AuditEvent::Imports(ImportEvent::UsersImported { import: Some(id), machines: vec![listed] }),
+        AuditEvent::Denials(DenialEvent::BlockLifted { name: text() }),
     ];
     check("commands and events of the control", &(actions, events));
 }
@@ -329,12 +339,12 @@ fn the_reports_and_recoveries_of_agents_keep_decoding() {
     };
     let report = report.unwrap();
     let action: Action = Action::ReportAgent { report: Box::new(report.clone()), own: own.clone() };
-    let event: AuditEvent = AuditEvent::UnusualRecovery {
+    let event: AuditEvent = AuditEvent::Compliance(ComplianceEvent::UnusualRecovery {
         machine: machine(),
         cause: RecoveryCause::AfterChange,
         recovered_at: at,
         group: Some("pilot".to_owned()),
-    };
+    });
     let mut written = Written(Vec::new());
     AgentRecord {
         machine: machine(),
@@ -348,7 +358,8 @@ fn the_reports_and_recoveries_of_agents_keep_decoding() {
         other_reports: vec![OtherReport { device: DeviceId(Uuid::from_u128(7)), report, at }],
     }
     .put_into(&mut written, &[1]);
-    let change: AuditEvent = AuditEvent::DriveChanged { machine: machine(), changed_at: at };
+    let change: AuditEvent =
+        AuditEvent::Compliance(ComplianceEvent::DriveChanged { machine: machine(), changed_at: at });
     check("agents", &(action, event, change, written));
 }
 
@@ -398,7 +409,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_decoding() {
 
 #[test]
 fn the_accounts_of_a_directory_keep_decoding() {
-    use strongroom_domain::directory::lookup::DirectoryRun;
+    use directory::lookup::DirectoryRun;
     use strongroom_domain::people::accounts::{AccountStatus, EndedAccount, ImportedAccount};
     use strongroom_domain::people::leavers::{Disabled, FormerHolder};
     use strongroom_values::ids::UserName;
@@ -412,7 +423,8 @@ fn the_accounts_of_a_directory_keep_decoding() {
         is_provisional: false,
     }];
     let action: Action = Action::ImportAccounts(accounts);
-    let event: AuditEvent = AuditEvent::AccountSwitched { name: name.clone(), is_enabled: false };
+    let event: AuditEvent =
+        AuditEvent::People(PersonEvent::AccountSwitched { name: name.clone(), is_enabled: false });
     let sids = vec!["S-1-5-21-1-2-3-1001".parse().unwrap()];
     let ended = EndedAccount { name: name.clone(), sids, is_by_sid: true, status: AccountStatus::EXPIRED };
     let mark = Disabled { since: Timestamp(3), accounts: vec![ended], ..Disabled::default() };
@@ -462,13 +474,13 @@ fn further_fields_join_their_rows() {
         }
     }
     for (table, key, name) in
-        [(10, &[6][..], "row request removed"), (13, &[], "row feature-level"), (16, &[5], "row approval")]
+        [(10, &[6][..], "row request refused"), (13, &[], "row feature-level"), (16, &[5], "row approval")]
     {
         put(table, key, stored(name).unwrap());
     }
     let rows = old.loaded();
     let [request] = &rows.all::<RequestRow>()[..] else { panic!() };
-    assert_eq!((request.denial, request.is_for_other_user), (Some(Denial::QueueFull), true));
+    assert_eq!(request.answer, Remembered::Denied(Denial::QueueFull));
     assert_eq!(rows.all::<FeatureLevelRecord>()[0].proofs_since, Some(Timestamp(3)));
     assert!(matches!(rows.all::<Approval>()[0].overruled, Some(Denial::Waits { until: Timestamp(3), .. })));
 }

@@ -2,6 +2,8 @@
 
 use strongroom_domain::callers::invitee::{Invitee, Seat};
 use strongroom_domain::callers::scope;
+use strongroom_domain::cluster::ClusterEvent;
+use strongroom_domain::people::PersonEvent;
 use strongroom_domain::people::invitations::{
     InvitationAction, InvitationRecord, Joining, KnownAuthority, NodeKeyRecord, ProfileRecord,
 };
@@ -42,12 +44,17 @@ fn invitations_keep_decoding() {
         InvitationAction::RevokeNode { id: 2 },
     ];
     let events = [
-        AuditEvent::AuthorityAdopted,
-        AuditEvent::Invited { invitation: id, invitee: person(), expires_at: at },
-        AuditEvent::InvitationApproved { invitation: id, invitee: person() },
-        AuditEvent::InvitationWithdrawn { invitation: id },
-        AuditEvent::InvitationUsed { invitation: id, invitee: person(), invited_by: by(), node: Some(2) },
-        AuditEvent::AccessRevoked { name: name(), profiles: 2 },
+        AuditEvent::Cluster(ClusterEvent::AuthorityAdopted),
+        AuditEvent::People(PersonEvent::Invited { invitation: id, invitee: person(), expires_at: at }),
+        AuditEvent::People(PersonEvent::InvitationApproved { invitation: id, invitee: person() }),
+        AuditEvent::People(PersonEvent::InvitationWithdrawn { invitation: id }),
+        AuditEvent::People(PersonEvent::InvitationUsed {
+            invitation: id,
+            invitee: person(),
+            invited_by: by(),
+            node: Some(2),
+        }),
+        AuditEvent::People(PersonEvent::AccessRevoked { name: name(), profiles: 2 }),
     ];
     let invitation = InvitationRecord {
         id,

@@ -15,8 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use strongroom_domain::computers::{Computer, MachineRecord};
-use strongroom_domain::context::requests::RequestRow;
-use strongroom_domain::dispatch::Reply;
 use strongroom_domain::keys;
 use strongroom_domain::keys::rotation::keys_of;
 use strongroom_domain::reveals::decide::reason_for;
@@ -169,16 +167,7 @@ fn the_rows_become_those_that_0_4_0_has_made() {
         let level: FeatureLevelRecord = raised.required(ONLY_ROW).unwrap();
         assert_eq!(level.level, FeatureLevel::FIRST);
         raised.put(&FeatureLevelRecord { level: LEVEL_OF_0_4, ..level });
-        // 0.4.0 has left these as they were, and has derived their limit at each retry.
-        for row in expected.all::<RequestRow>() {
-            if let Reply::Revealed(shown) = &row.reply {
-                let converted: RequestRow = raised.required(&row.key()).unwrap();
-                assert!(
-                    matches!(&converted.reply, Reply::Repeatable(same, limit) if same == shown && limit.shown_at == shown.at)
-                );
-                expected.put(&converted);
-            }
-        }
+
         // 0.4.0 has audited the users that it removed, and this row points at such a record.
         [&mut raised, &mut expected].into_iter().for_each(|rows| LastEnding::delete(rows, ONLY_ROW));
         let differing = Vec::from_iter(raised.0.keys().chain(expected.0.keys()).filter(|key| {
@@ -209,7 +198,7 @@ fn whoever_was_refused_a_key_is_still_refused() {
     for (name, rows, at, gets) in converted_cases() {
         for machine in rows.all::<MachineRecord>() {
             let computer = Computer::read(&rows, &machine.id).unwrap();
-            for key in keys_of(&rows, &machine).unwrap().into_iter().map(|stored| stored.key) {
+            for key in keys_of(&rows, &machine.id).unwrap().into_iter().map(|stored| stored.key) {
                 let users =
                     computer.holders(&rows, &key, at).unwrap().into_iter().flat_map(|own| own.names());
                 let new =

@@ -25,42 +25,47 @@ use std::fmt::Debug;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::approvals::reveal::Approval;
-use strongroom_domain::audit::{AuditRecord, Heads};
+use strongroom_domain::audit::Heads;
 use strongroom_domain::backups::commands::BackupAction;
 use strongroom_domain::backups::recover::RecoverCluster;
-use strongroom_domain::backups::{BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
+use strongroom_domain::backups::{BackupEvent, BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
 use strongroom_domain::callers::source::RecordedSource;
 use strongroom_domain::cluster::members::{AdmitNode, Initialize, RemoveNode};
 use strongroom_domain::cluster::reseal::{Reseal, ResealedKey};
-use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom_domain::cluster::{ClusterEvent, ClusterRecord, DepartedNode, NodeRecord, ResealRecord};
 use strongroom_domain::compliance::upload::UploadOutcome;
 use strongroom_domain::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
 use strongroom_domain::computers::names::MachineName;
 use strongroom_domain::computers::reported::Merged;
-use strongroom_domain::computers::{MachineRecord, UserMachine};
+use strongroom_domain::computers::{ComputerEvent, MachineRecord, UserMachine};
+use strongroom_domain::context::requests::Remembered;
 use strongroom_domain::context::requests::{RequestRow, RequestSlot};
-use strongroom_domain::denials::DenialTally;
+use strongroom_domain::denials::{DenialEvent, DenialTally};
 use strongroom_domain::dispatch::{Action, Command, Reply};
-use strongroom_domain::enrolment::EnrolmentAction;
+use strongroom_domain::enrolment::{EnrolmentAction, EnrolmentEvent};
 use strongroom_domain::escrow::{Escrow, Escrowed};
+use strongroom_domain::filing::KeyEvent;
 use strongroom_domain::filing::rotation::{ConfirmKey, KeyConfirmed};
 use strongroom_domain::imports::key_rows::EscrowAnswer;
-use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
+use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineKey, OlderKey};
 use strongroom_domain::naming::review::ReviewedMachine;
 use strongroom_domain::people::sessions::SessionGeneration;
-use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::policy::commands::SetPolicy;
-use strongroom_domain::reveals::approval::{DecideApproval, UsedApproval};
+use strongroom_domain::policy::{PolicyEvent, PolicyRecord};
+use strongroom_domain::reveals::approval::UsedApproval;
+use strongroom_domain::reveals::approver::DecideApproval;
+use strongroom_domain::reveals::decide::RepeatLimit;
 use strongroom_domain::reveals::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge, ReconciledEntry,
 };
+use strongroom_domain::reveals::record::EarlierReveal;
 use strongroom_domain::reveals::tallies::RevealTally;
-use strongroom_domain::reveals::{ApprovalAsked, Reveal, Revealed};
+use strongroom_domain::reveals::{ApprovalAsked, Reveal, RevealEvent, Revealed};
 use strongroom_domain::salvage::keys::{SalvageOutcome, SalvagedKey};
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::{Row, Table};
 use strongroom_domain::testing;
-use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_store::applied::Applied;
 use strongroom_store::digest::{Digest, DigestValue};
 use strongroom_store::format::{FormatError, Payload, VERSION, decode, encode, record};
@@ -515,8 +520,9 @@ fn rows_of_every_table_keep_decoding() {
     rows.check("row key", &key);
     rows.check("row machine-key", &MachineKey { machine: machine.clone(), key_id, fingerprint });
     rows.check("row user-machine", &UserMachine { user: user.clone(), machine: machine.clone() });
-    rows.check("row audit initialized", &audit_record(AuditEvent::ClusterInitialized));
-    rows.check("row request removed", &request_row(Reply::NodeRemoved));
+    rows.check("row audit initialized", &audit_record(AuditEvent::Cluster(ClusterEvent::ClusterInitialized)));
+    // `remembered_replies_keep_decoding` has these rows.
+    rows.0.insert(format!("{:?}", RequestRow::TABLE));
     let slot = RequestSlot { slot: 16_383, request: RequestId(Uuid::from_u128(0x11)) };
     rows.check("row request-slot", &slot);
     rows.check("row departed-node", &DepartedNode { id: 2, at: Timestamp(7), journal_missing_since: None });
@@ -630,43 +636,43 @@ fn audit_records_keep_decoding() {
     let key_id = key_id();
     let approval = RequestId(Uuid::from_u128(0x12));
     let user = Some(r"CORP\d01".parse().unwrap());
-    let reveal = AuditEvent::Reveal {
+    let reveal = AuditEvent::Reveals(RevealEvent::Reveal {
         key_id,
         machine: Some(machine()),
         user: None,
         reason: "lost PIN".to_owned(),
         denied: Some("not a user of this machine".to_owned()),
-    };
-    let recovered = AuditEvent::ClusterRecovered {
+    });
+    let recovered = AuditEvent::Backups(BackupEvent::ClusterRecovered {
         survivor: 2,
         lost: vec![1, 3],
         previous: ClusterId(Uuid::from_u128(0x44)),
-    };
-    let asked = AuditEvent::ApprovalAsked {
+    });
+    let asked = AuditEvent::Reveals(RevealEvent::ApprovalAsked {
         approval,
         key_id,
         machine: machine(),
         user: user.clone(),
         reason: "lost PIN".to_owned(),
         expires_at: Timestamp(9),
-    };
-    let decided = AuditEvent::ApprovalDecided {
+    });
+    let decided = AuditEvent::Reveals(RevealEvent::ApprovalDecided {
         approval,
         key_id,
         machine: machine(),
         user: user.clone(),
         asked_by: asked_by(),
         granted: true,
-    };
-    let used = AuditEvent::ApprovalUsed {
+    });
+    let used = AuditEvent::Reveals(RevealEvent::ApprovalUsed {
         approval,
         key_id,
         machine: machine(),
         user: user.clone(),
         asked_by: asked_by(),
         granted_by: asked_by(),
-    };
-    let refused = AuditEvent::ApprovalRefused {
+    });
+    let refused = AuditEvent::Reveals(RevealEvent::ApprovalRefused {
         approval,
         key_id: Some(key_id),
         machine: Some(machine()),
@@ -674,105 +680,142 @@ fn audit_records_keep_decoding() {
         asked_by: Some(asked_by()),
         granted: true,
         denied: "no".to_owned(),
-    };
-    let confirmed = AuditEvent::KeyConfirmed {
+    });
+    let confirmed = AuditEvent::Keys(KeyEvent::KeyConfirmed {
         key_id,
         machine: machine(),
         replaced: vec![KeyId(Uuid::from_u128(0x23))],
         rotation_owed_since: Some(Timestamp(8)),
-    };
-    let reconciled = AuditEvent::RevealReconciled { place: place(), reveal: Box::new(degraded_reveal()) };
-    let asked_alone = AuditEvent::ApprovalAskReconciled { place: place(), ask: Box::new(degraded_ask()) };
+    });
+    let reconciled = AuditEvent::Reveals(RevealEvent::RevealReconciled {
+        place: place(),
+        reveal: Box::new(degraded_reveal()),
+    });
+    let asked_alone = AuditEvent::Reveals(RevealEvent::ApprovalAskReconciled {
+        place: place(),
+        ask: Box::new(degraded_ask()),
+    });
     let decision = Box::new(degraded_decision());
-    let repeated =
-        AuditEvent::RevealRepeated { place: place(), key_id, node: 3, at: Timestamp(8), audit_sequence: 12 };
-    let decided_alone = AuditEvent::ApprovalDecisionReconciled { place: place(), decision };
-    let again = AuditEvent::ApprovalAskedAgain {
+    let repeated = AuditEvent::Reveals(RevealEvent::RevealRepeated {
+        place: place(),
+        key_id,
+        node: 3,
+        at: Timestamp(8),
+        audit_sequence: 12,
+    });
+    let decided_alone =
+        AuditEvent::Reveals(RevealEvent::ApprovalDecisionReconciled { place: place(), decision });
+    let again = AuditEvent::Reveals(RevealEvent::ApprovalAskedAgain {
         approval,
         key_id,
         machine: machine(),
         user: Some(r"CORP\d01".parse().unwrap()),
         times: 10,
-    };
-    let used_again = AuditEvent::ApprovalUsedAgain {
+    });
+    let used_again = AuditEvent::Reveals(RevealEvent::ApprovalUsedAgain {
         approval,
         key_id,
         machine: Some(machine()),
         user: Some(r"CORP\d01".parse().unwrap()),
         used_by: asked_by(),
         first_use: 12,
-    };
-    let salvaged = AuditEvent::KeySalvaged {
+    });
+    let salvaged = AuditEvent::Keys(KeyEvent::KeySalvaged {
         key_id,
         machine: machine(),
         escrowed_at: Timestamp(4),
         position: position(),
         instead_of: Some(key_id),
-    };
+    });
     let events = vec![
-        ("row audit initialized", AuditEvent::ClusterInitialized),
-        ("row audit conflict", AuditEvent::EscrowConflict { key_id, machine: machine() }),
-        ("row audit node", AuditEvent::NodeAdmitted { node: 2 }),
+        ("row audit initialized", AuditEvent::Cluster(ClusterEvent::ClusterInitialized)),
+        ("row audit conflict", AuditEvent::Keys(KeyEvent::EscrowConflict { key_id, machine: machine() })),
+        ("row audit node", AuditEvent::Cluster(ClusterEvent::NodeAdmitted { node: 2 })),
         ("row audit reveal", reveal),
         ("row audit recovered", recovered),
-        ("row audit feature-level", AuditEvent::FeatureLevelRaised { level: FeatureLevel(2) }),
-        ("row audit removed", AuditEvent::NodeRemoved { node: 2 }),
-        ("row audit policy", AuditEvent::PolicySet { version: 3, policy: "{}".to_owned() }),
+        (
+            "row audit feature-level",
+            AuditEvent::Cluster(ClusterEvent::FeatureLevelRaised { level: FeatureLevel(2) }),
+        ),
+        ("row audit removed", AuditEvent::Cluster(ClusterEvent::NodeRemoved { node: 2 })),
+        (
+            "row audit policy",
+            AuditEvent::Policy(PolicyEvent::PolicySet { version: 3, policy: "{}".to_owned() }),
+        ),
         ("row audit approval-asked", asked),
         ("row audit approval-decided", decided),
         ("row audit approval-used", used),
         ("row audit reveal-reconciled", reconciled),
         ("row audit key-salvaged", salvaged),
-        ("row audit rotated", AuditEvent::KeyringRotated { key_version: 2 }),
-        ("row audit data-keys-dropped", AuditEvent::DataKeysDropped { key_version: 2 }),
+        ("row audit rotated", AuditEvent::Cluster(ClusterEvent::KeyringRotated { key_version: 2 })),
+        (
+            "row audit data-keys-dropped",
+            AuditEvent::Cluster(ClusterEvent::DataKeysDropped { key_version: 2 }),
+        ),
         ("row audit key-confirmed", confirmed),
         ("row audit approval-refused", refused),
         ("row audit approval-ask-reconciled", asked_alone),
         ("row audit approval-decision-reconciled", decided_alone),
         ("row audit approval-asked-again", again),
         ("row audit approval-used-again", used_again),
-        ("row audit denials-unrecorded", AuditEvent::DenialsUnrecorded { count: 10, until: Timestamp(9) }),
+        (
+            "row audit denials-unrecorded",
+            AuditEvent::Denials(DenialEvent::DenialsUnrecorded { count: 10, until: Timestamp(9) }),
+        ),
         ("row audit reveal-repeated", repeated),
         (
             "row audit machines-joined",
-            AuditEvent::MachinesJoined { machine: machine(), name: "pc-1".parse().unwrap() },
+            AuditEvent::Computers(ComputerEvent::MachinesJoined {
+                machine: machine(),
+                name: "pc-1".parse().unwrap(),
+            }),
         ),
         (
             "row audit enrolment-key-created",
-            AuditEvent::EnrolmentKeyCreated {
+            AuditEvent::Enrolment(EnrolmentEvent::EnrolmentKeyCreated {
                 enrolment_key: ENROLMENT_KEY,
                 scope: EnrolmentScope::Machine(machine()),
                 devices: 1,
                 expires_at: Timestamp(7),
-            },
+            }),
         ),
         (
             "row audit enrolment-key-revoked",
-            AuditEvent::EnrolmentKeyRevoked { enrolment_key: ENROLMENT_KEY, with_devices: true },
+            AuditEvent::Enrolment(EnrolmentEvent::EnrolmentKeyRevoked {
+                enrolment_key: ENROLMENT_KEY,
+                with_devices: true,
+            }),
         ),
         (
             "row audit device-enrolled",
-            AuditEvent::DeviceEnrolled {
+            AuditEvent::Enrolment(EnrolmentEvent::DeviceEnrolled {
                 machine: machine(),
                 public_key: "05".to_owned(),
                 enrolment_key: ENROLMENT_KEY,
                 key_created_by: "spiffe://acme/officer/olga".parse().unwrap(),
                 denied: Some("no".to_owned()),
-            },
+            }),
         ),
-        ("row audit device-revoked", AuditEvent::DeviceRevoked { machine: machine() }),
-        ("row audit backup-exported", AuditEvent::BackupExported),
+        (
+            "row audit device-revoked",
+            AuditEvent::Enrolment(EnrolmentEvent::DeviceRevoked { machine: machine() }),
+        ),
+        ("row audit backup-exported", AuditEvent::Backups(BackupEvent::BackupExported)),
         (
             "row audit backup-drilled",
-            AuditEvent::BackupDrilled { backup_index: 300, keys_opened: 2, fault: drill().fault },
+            AuditEvent::Backups(BackupEvent::BackupDrilled {
+                backup_index: 300,
+                keys_opened: 2,
+                fault: drill().fault,
+            }),
         ),
         (
             "row audit cluster-restored",
-            AuditEvent::ClusterRestored {
+            AuditEvent::Backups(BackupEvent::ClusterRestored {
                 previous: cluster().id,
                 backup_index: 300,
                 backup_at: Timestamp(7),
-            },
+            }),
         ),
     ];
     check_every(events, audit_record);
@@ -792,14 +835,26 @@ fn entries_of_journals_keep_decoding() {
     check_every(entries, |what| JournalEntry { what, ..journal_entry() });
 }
 
-fn request_row(reply: Reply) -> RequestRow {
-    RequestRow {
-        request: RequestId(Uuid::from_u128(0x11)),
-        digest: [6; 32],
-        reply,
-        denial: None,
-        is_for_other_user: false,
-    }
+/// The replies in vectors that are not rows.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+
+enum OldReply {
+    AccessChanged,
+    AuditExpired,
+    ListPartStored,
+    Noted,
+    PeopleImported(Vec<strongroom_domain::import_log::ImportOutcome>),
+    RecipientsChanged,
+    Repeatable(Revealed, RepeatLimit),
+    Unfinished,
+}
+
+/// The golden row `name` becomes one with this `answer`.
+#[track_caller]
+fn check_reply(name: &str, answer: &Remembered) {
+    let row = old::replies::convert(&stored(name).unwrap(), (None, false), None).unwrap();
+    assert_eq!((row.digest, &row.answer), ([6; 32], answer), "{name}");
+    assert_eq!(record::decode::<RequestRow>(&record::encode(&row)).unwrap(), row, "{name}");
 }
 
 #[test]
@@ -838,40 +893,43 @@ fn remembered_replies_keep_decoding() {
         SalvageOutcome::Differs,
         SalvageOutcome::Refused(refusal),
     ];
-    let replies = vec![
+    let replies = [
         ("row request escrowed", Reply::Escrowed(escrowed)),
-        ("row request admitted", Reply::NodeAdmitted),
-        ("row request initialized", Reply::Initialized),
-        ("row request refused", Reply::Refused(Refusal::Denied("no".to_owned()))),
-        ("row request revealed", Reply::Revealed(revealed)),
-        ("row request recovered", Reply::ClusterRecovered),
+        ("row request admitted", Reply::Done),
+        ("row request initialized", Reply::Done),
+        ("row request recovered", Reply::Done),
         ("row request feature-level", Reply::FeatureLevel(FeatureLevel(2))),
-        ("row request removed", Reply::NodeRemoved),
+        ("row request removed", Reply::Done),
         ("row request policy", Reply::PolicySet { version: 3 }),
-        ("row request approval-asked", Reply::ApprovalAsked(asked)),
         ("row request approval-decided", Reply::ApprovalDecided),
-        ("row request reconciled", Reply::Reconciled { audit_sequence: Some(13) }),
         ("row request old-data-key", Reply::OldDataKey { current: 2 }),
         ("row request rotated", Reply::KeyringRotated { key_version: 2 }),
         ("row request resealed", Reply::Resealed(reseal_record())),
-        ("row request data-keys-dropped", Reply::DataKeysDropped),
-        ("row request key-confirmed", Reply::KeyConfirmed(confirmed)),
+        ("row request data-keys-dropped", Reply::Done),
         ("reply escrowed-many", Reply::EscrowedMany(many)),
         ("reply compliance-noted", Reply::ComplianceNoted(uploads)),
         ("reply salvaged", Reply::Salvaged(salvaged)),
-        ("reply reviewed", Reply::Reviewed),
-        ("reply signed-out", Reply::SignedOut),
-        ("reply enrolment-changed", Reply::EnrolmentChanged),
-        ("reply backup-recorded", Reply::BackupRecorded),
+        ("reply reviewed", Reply::Done),
+        ("reply signed-out", Reply::Done),
+        ("reply enrolment-changed", Reply::Done),
+        ("reply backup-recorded", Reply::Done),
     ];
-    check_every(replies, request_row);
-    let refusals = vec![
+    replies.iter().for_each(|(name, reply)| check_reply(name, &Remembered::of(reply)));
+    let limit = RepeatLimit { shown_at: revealed.at, approved_until: None, policy_version: 0 };
+    let reveals = [
+        ("row request revealed", EarlierReveal::Shown { shown: revealed, limit, is_for_other_user: false }),
+        ("row request approval-asked", EarlierReveal::Asked(asked)),
+        ("row request reconciled", EarlierReveal::Audited(Some(13))),
+    ];
+    reveals.iter().for_each(|(name, earlier)| check_reply(name, &Remembered::of(earlier)));
+    check_reply("row request key-confirmed", &Remembered::of(&confirmed));
+    let refusals = [
         ("row request refused", Refusal::Denied("no".to_owned())),
         ("row request conflict", Refusal::Conflict("no".to_owned())),
         ("row request invalid", Refusal::Invalid(Invalid::new("reason", "one"))),
         ("row request not-found", Refusal::NotFound("no".to_owned())),
     ];
-    check_every(refusals, |refusal| request_row(Reply::Refused(refusal)));
+    refusals.into_iter().for_each(|(name, refusal)| check_reply(name, &Remembered::Refused(refusal)));
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! Golden vectors of the offline recipients.
 
+use strongroom_domain::cluster::ClusterEvent;
 use strongroom_domain::cluster::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
 
+use super::OldReply;
 use super::*;
 
 /// The variants and tables that have their vectors here.
@@ -19,9 +21,9 @@ fn the_offline_recipients_keep_decoding() {
         Action::ChangeRecipients(RecipientChange::Remove(vec![recipient()]), Some(keyring())),
     ];
     let events = [
-        AuditEvent::RecipientRequested { recipient: recipient() },
-        AuditEvent::RecipientAdded { recipient: recipient(), asked_by: officer() },
-        AuditEvent::RecipientRemoved { recipient: recipient(), key_version: Some(2) },
+        AuditEvent::Cluster(ClusterEvent::RecipientRequested { recipient: recipient() }),
+        AuditEvent::Cluster(ClusterEvent::RecipientAdded { recipient: recipient(), asked_by: officer() }),
+        AuditEvent::Cluster(ClusterEvent::RecipientRemoved { recipient: recipient(), key_version: Some(2) }),
     ];
     let one = OfflineRecipient {
         recipient: recipient(),
@@ -31,5 +33,5 @@ fn the_offline_recipients_keep_decoding() {
     };
     let row = OfflineRecipients(vec![one]);
     assert_eq!((OfflineRecipients::TABLE as u8, row.key()), (46, Vec::new()));
-    check("recipients", &(actions, Reply::RecipientsChanged, events, row));
+    check("recipients", &(actions, OldReply::RecipientsChanged, events, row));
 }

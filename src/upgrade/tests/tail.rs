@@ -1,8 +1,8 @@
 //! The commands of an old log are executed by today's rules.
 
 use serde::Serialize;
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::callers::source::Credential;
+use strongroom_domain::cluster::ClusterEvent;
 use strongroom_domain::cluster::reseal::{ResealedKey, sealed_digest};
 use strongroom_domain::computers;
 use strongroom_domain::corrections::Correction;
@@ -11,12 +11,14 @@ use strongroom_domain::escrow::Escrow;
 use strongroom_domain::keys::sealer::KeyPlace;
 use strongroom_domain::keys::{self, KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
 use strongroom_domain::reveals::Reveal;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::reveals::many::RevealMany;
 use strongroom_domain::reveals::tallies::RevealTally;
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_domain::testing::{apply, command, escrow, identity, initialize, machine, reveal};
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_values::ids::{DeviceId, LogPosition, MachineId, RequestId, Role};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::{Fingerprint, Sealed};
@@ -87,7 +89,7 @@ impl Tail {
     fn reveals(&self) -> Vec<bool> {
         let events = self.rows.all::<AuditRecord>().into_iter().map(|record| record.event);
         let was_shown = |event| match event {
-            AuditEvent::Reveal { denied, .. } => Some(denied.is_none()),
+            AuditEvent::Reveals(RevealEvent::Reveal { denied, .. }) => Some(denied.is_none()),
             _ => None,
         };
         events.filter_map(was_shown).collect()
@@ -102,8 +104,8 @@ fn a_whole_history_begins_at_todays_level_and_each_raise_keeps_its_audit_record(
     assert_eq!(features::feature_level(&tail.rows).unwrap(), FeatureLevel::FIRST);
     assert_eq!((tail.level, tail.state_of(1)), (FeatureLevel(12), Some(KeyState::Active)));
     let events = Vec::from_iter(tail.rows.all::<AuditRecord>().into_iter().map(|record| record.event));
-    let raised = AuditEvent::FeatureLevelRaised { level: FeatureLevel(12) };
-    assert_eq!(events, [AuditEvent::ClusterInitialized, raised]);
+    let raised = AuditEvent::Cluster(ClusterEvent::FeatureLevelRaised { level: FeatureLevel(12) });
+    assert_eq!(events, [AuditEvent::Cluster(ClusterEvent::ClusterInitialized), raised]);
 }
 
 #[test]
@@ -243,7 +245,7 @@ fn each_key_of_a_refused_bulk_recovery_is_recorded_as_shown_once() {
     let asked = tail.run(Role::HelpdeskAdvanced, Action::RevealMany(page));
     tail.execute(&asked);
     let shown = tail.rows.all::<AuditRecord>().into_iter().filter_map(|record| match record.event {
-        AuditEvent::Reveal { key_id, denied: None, .. } => Some(key_id),
+        AuditEvent::Reveals(RevealEvent::Reveal { key_id, denied: None, .. }) => Some(key_id),
         _ => None,
     });
     assert_eq!(Vec::from_iter(shown), keys);

@@ -12,12 +12,13 @@ use strongroom_domain::keys::{self, sealer};
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
-use strongroom_domain::reveals;
 use strongroom_domain::reveals::decide::reason_for;
+use strongroom_domain::reveals::{self, RevealEvent};
 use strongroom_domain::state::features::FeatureLevelRecord;
 use strongroom_domain::state::keyed::{self, KeyedRow as _};
 use strongroom_domain::state::{self, StateExt as _, decision};
 use strongroom_domain::testing::{self, command, escrow, identity, initialize, machine};
+use strongroom_domain::trail;
 use strongroom_values::ids::{DeviceId, LogPosition, Role, Timestamp, UserName};
 use strongroom_values::tally::DAY_MS;
 
@@ -178,8 +179,8 @@ fn a_record_in_doubt_gets_no_ties_and_its_keys_are_held() {
 #[test]
 fn a_reveal_in_the_old_log_to_a_user_without_a_tie_is_recorded_as_shown() {
     use reveals::Reveal;
-    use strongroom_domain::audit::AuditRecord;
     use strongroom_domain::trail::AuditEvent;
+    use trail::AuditRecord;
 
     let mut old = Old::with_computers(1).signed_in(0, ADA, &[1]);
     old.upgraded_on(2);
@@ -194,7 +195,7 @@ fn a_reveal_in_the_old_log_to_a_user_without_a_tie_is_recorded_as_shown() {
         old.execute(&asked);
     }
     let shown = old.rows.all::<AuditRecord>().into_iter().filter_map(|record| match record.event {
-        AuditEvent::Reveal { denied, .. } => Some(denied.is_none()),
+        AuditEvent::Reveals(RevealEvent::Reveal { denied, .. }) => Some(denied.is_none()),
         _ => None,
     });
     assert_eq!(Vec::from_iter(shown), [false, true]);

@@ -5,18 +5,18 @@ use std::fmt::Debug;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use strongroom_domain::approvals::reveal::Approval;
-use strongroom_domain::audit::{AuditRecord, Heads};
-use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom_domain::audit::Heads;
+use strongroom_domain::cluster::{ClusterRecord, DepartedNode, NodeRecord, ResealRecord};
 use strongroom_domain::compliance::CompliancePolicyRecord;
 use strongroom_domain::compliance::exemptions::ExemptionTally;
 use strongroom_domain::computers::exemption::Exemption;
 use strongroom_domain::computers::inventory::InventoryRecord;
 use strongroom_domain::computers::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
 use strongroom_domain::computers::{self, MachineRecord, UserMachine};
-use strongroom_domain::context::requests::{RequestRow, RequestSlot};
+use strongroom_domain::context::requests::RequestSlot;
 use strongroom_domain::denials::DenialTally;
 use strongroom_domain::dispatch::{Action, Answer, Command};
-use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
+use strongroom_domain::keys::{KeyHistory, KeyRecord, KeyringRecord, MachineKey};
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::reveals::approval::UsedApproval;
 use strongroom_domain::reveals::journal::{JournalEntry, ReconciledEntry};
@@ -24,6 +24,7 @@ use strongroom_domain::reveals::tallies::RevealTally;
 use strongroom_domain::salvage::unapplied::Unapplied;
 use strongroom_domain::state::Row;
 use strongroom_domain::state::features::FeatureLevelRecord;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_domain::{people, testing};
 use strongroom_node::raft::leader::Forwarded;
 use strongroom_store::applied::Applied;
@@ -103,7 +104,6 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         ReconciledEntry,
         ResealRecord,
         AuditRecord,
-        RequestRow,
         RequestSlot,
         RevealTally,
         DenialTally,
@@ -142,10 +142,10 @@ fn a_log_record_is_refused_or_round_trips() {
         // As another node passes it on.
         drop(Forwarded::decode(bytes.to_vec().into()));
     });
-    let remembered =
-        golden(&["row request "]).into_iter().flat_map(|bytes| strongroom_upgrade::decode_row(&bytes));
-    let answers =
-        remembered.map(|row: RequestRow| record::encode(&Answer { reply: row.reply, denial: None }));
+    let mut replica = testing::TestReplica::new();
+    let replies = [Action::Escrow(testing::escrow(1)), testing::reveal(), testing::initialize(2)]
+        .map(|action| replica.apply(Role::Agent, action));
+    let answers = replies.into_iter().map(|reply| record::encode(&Answer { reply, denial: None }));
     fuzz("answers", 1_000, VALUE, answers.collect(), assert_record_round_trips::<Answer>);
     fuzz(
         "entries of a journal, where a state stands",

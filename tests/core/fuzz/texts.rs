@@ -8,10 +8,10 @@ use std::str::FromStr;
 
 use strongroom_client::EndpointAddress;
 use strongroom_config::Config;
-use strongroom_domain::audit::{AuditRecord, line};
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::computers::reported::MachineReport;
 use strongroom_domain::policy::document::Policy;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_import as import;
 use strongroom_import::{ImportDefaults, ImportFormat, LINE_MAX_BYTES};
 use strongroom_trail::line::link;
@@ -123,7 +123,9 @@ fn a_line_of_an_export_is_refused_or_not_genuine_or_reads_back() {
     let whole: Vec<Vec<u8>> = lines.clone();
     fuzz("lines of an export", 1_500, SMALL, lines, |bytes| {
         let text = String::from_utf8_lossy(bytes);
-        if let (Ok((record, _)), true) = (line::read(&text), link(&text).is_ok_and(|link| link.genuine)) {
+        if let (Ok((record, _)), true) =
+            (AuditRecord::from_line(&text), link(&text).is_ok_and(|link| link.genuine))
+        {
             assert_eq!(record.line(), text, "byte for byte");
         }
     });

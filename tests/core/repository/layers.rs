@@ -91,9 +91,7 @@ fn check_layers(folder: &str, root: &str) {
             let depth =
                 path.strip_prefix(&source).expect("below").iter().filter(|part| *part != "mod.rs").count();
             for import in imports(&fs::read_to_string(path).expect("a source"), root, depth) {
-                // `access` exports this type of its lowest layer.
-                let is_exempt = ["tests", "MachineAccess"].contains(&import.as_str());
-                if !is_exempt && layers[level..].iter().all(|(module, _)| *module != import) {
+                if import != "tests" && layers[level..].iter().all(|(module, _)| *module != import) {
                     upward.push(format!("{} imports {import}", path.display()));
                 }
             }
@@ -124,40 +122,38 @@ fn a_topic_of_the_domain_imports_only_those_below_it() {
     check_layers("src/domain", "crate::");
 }
 
+/// A topic may add methods to a type of a lower one. A call of such a method needs no import, so the test above does not see it.
 #[test]
-fn a_layer_of_access_imports_only_those_below_it() {
-    check_layers("src/domain/access", "crate::access::");
-}
-
-/// The types to which several layers add methods.
-const SHARED_TYPES: [&str; 7] =
-    ["Computer", "MachineAccess", "Usage", "KeyPast", "Assignments", "MachineLabel", "Stated<Listing>"];
-
-/// A call of a method needs no import, so the test above does not see it.
-#[test]
-fn a_layer_of_access_calls_no_method_of_a_layer_above_it() {
-    let layers = layers(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/domain/access"));
+fn a_topic_of_the_domain_calls_no_method_of_one_above_it() {
+    let layers = layers(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/domain"));
     let code = Vec::from_iter(layers.iter().map(|(_, files)| code_of(files)));
     for (level, (module, _)) in layers.iter().enumerate() {
         let (above, own_or_below) = (code[..level].concat(), code[level..].concat());
-        let blocks = above
-            .split("\nimpl ")
-            .filter(|block| SHARED_TYPES.iter().any(|name| block.starts_with(&format!("{name} {{"))));
-        let methods_above =
-            blocks.filter_map(|block| block.split("\n}").next()).flat_map(|block| names_after(block, "fn "));
+        let types = &names_after(&own_or_below, "struct ") | &names_after(&own_or_below, "enum ");
+        let is_of_lower_type =
+            |block: &&str| block.split_once(" {").is_some_and(|(name, _)| types.contains(name));
+        let blocks =
+            above.split("\nimpl ").filter(is_of_lower_type).filter_map(|block| block.split("\n}").next());
         let allowed = names_after(&own_or_below, "fn ");
         let is_called = |name: &&str| !allowed.contains(name) && code[level].contains(&format!(".{name}("));
-        let upward = BTreeSet::from_iter(methods_above.filter(is_called));
+        let upward =
+            BTreeSet::from_iter(blocks.flat_map(|block| names_after(block, " fn ")).filter(is_called));
         assert!(upward.is_empty(), "{module} calls {upward:?}");
     }
 }
 
 #[test]
-fn the_rule_and_the_computer_read_no_row() {
-    let access = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/domain/access");
-    for file in files(access.join("computer")).into_iter().chain([access.join("ties/rule.rs")]) {
-        let code = code_of(std::slice::from_ref(&file));
-        assert!(!code.contains("Rows") && !code.contains("StateError"), "{}", file.display());
+fn the_rules_of_ties_and_of_trust_read_no_row() {
+    let domain = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/domain");
+    for file in [
+        "ties/rule.rs",
+        "computers/devices/trust.rs",
+        "computers/devices/installations.rs",
+        "computers/keys/mod.rs",
+        "computers/users/mod.rs",
+    ] {
+        let code = code_of(&[domain.join(file)]);
+        assert!(!code.contains("Rows") && !code.contains("StateError"), "{file}");
     }
 }
 

@@ -8,8 +8,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{AsyncRuntime as _, ChangeMembers};
 use strongroom_domain::cluster::members::{AdmitNode, RemoveNode};
-use strongroom_domain::cluster::{self, KeyringRecord, NodeRecord};
+use strongroom_domain::cluster::{self, NodeRecord};
 use strongroom_domain::dispatch::Action;
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_values::ids::{NodeId, Role};
 
 use crate::clients::Clients;

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::escrow::Escrowed;
 use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::reveals::Revealed;
 use strongroom_domain::reveals::decide::REPEAT_MAX_MS;
 use strongroom_domain::state::Rows;
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_node::raft::Committed;
 use strongroom_values::ids::{KeyId, Timestamp};
 use strongroom_values::sealed::Fingerprint;
@@ -140,7 +141,7 @@ fn is_a_repeat(one: Timestamp, other: Timestamp) -> bool {
 fn of_reveals(records: &[AuditRecord]) -> BTreeMap<&str, Vec<&AuditRecord>> {
     let mut reveals = BTreeMap::<_, Vec<_>>::new();
     for record in records {
-        if let AuditEvent::Reveal { reason, denied: None, .. } = &record.event {
+        if let AuditEvent::Reveals(RevealEvent::Reveal { reason, denied: None, .. }) = &record.event {
             reveals.entry(reason.as_str()).or_default().push(record);
         }
     }

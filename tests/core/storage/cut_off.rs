@@ -1,10 +1,10 @@
 //! Keys are preserved when their entries are removed from the log.
 
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
-use strongroom_domain::cluster::{self, KeyringRecord};
+use strongroom_domain::cluster;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::Action;
-use strongroom_domain::keys;
+use strongroom_domain::keys::{self, KeyringRecord};
 use strongroom_domain::state::StateExt as _;
 use strongroom_node::disk::cut_off::{CutOff, FILES_MAX};
 use strongroom_node::disk::remains::Remains;

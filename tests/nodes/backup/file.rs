@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use strongroom_config::Config;
+use strongroom_domain::backups::BackupEvent;
 use strongroom_node::backup::Backup;
 use strongroom_node::server::load_tls;
 use strongroom_protocol::signed::{Manifest, Signed};
@@ -24,7 +25,7 @@ async fn a_backup_shows_a_key_only_with_an_audit_record() {
     let made = done(&test, "backup create saved");
     assert_eq!((&made["keys"], &made["quorum"]), (&3.into(), &true.into()));
     assert_eq!(made["digest"], digest);
-    assert_eq!(events(&test).await.last(), Some(&AuditEvent::BackupExported));
+    assert_eq!(events(&test).await.last(), Some(&AuditEvent::Backups(BackupEvent::BackupExported)));
     refused(&test, "backup create saved", 5, "exists");
     done(&test, "backup create saved --replace");
     assert_eq!(dir.join("saved").metadata().expect("there").permissions().mode() & 0o777, 0o600);

@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use strongroom_client::Deposit;
+use strongroom_domain::backups::BackupEvent;
 use strongroom_values::secret::Secret;
 
 use super::*;
@@ -53,7 +54,7 @@ async fn a_backup_under_load_restores_every_key_up_to_its_index() {
         assert_all_readable(&test, node, &before[..3]).await;
     }
     refused(&test, &format!("custody {}", after[0].1.key_id), 3, "");
-    let is_restore = |event: &AuditEvent| matches!(event, AuditEvent::ClusterRestored { backup_index, .. } if backup["index"] == *backup_index);
+    let is_restore = |event: &AuditEvent| matches!(event, AuditEvent::Backups(BackupEvent::ClusterRestored { backup_index, .. }) if backup["index"] == *backup_index);
     assert!(events(&test).await.iter().any(is_restore));
 
     for node in others(leader) {

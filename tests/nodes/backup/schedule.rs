@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::*;
 use crate::common::steps::escrow;
+use strongroom_domain::backups::BackupEvent;
 
 fn warns(status: &StatusResponse, what: &str) -> bool {
     status.warnings.iter().any(|warning| warning.contains(what))
@@ -146,7 +147,11 @@ async fn a_drill_leaves_one_record_and_fails_on_a_damaged_backup() {
     until(&test, "the end of the warning", |status| !warns(status, "drill")).await;
     test.cluster.wait_settled(&ALL).await.expect("settled");
     let passed = |event| {
-        if let AuditEvent::BackupDrilled { fault, .. } = event { Some(fault.is_none()) } else { None }
+        if let AuditEvent::Backups(BackupEvent::BackupDrilled { fault, .. }) = event {
+            Some(fault.is_none())
+        } else {
+            None
+        }
     };
     assert_eq!(events(&test).await.into_iter().filter_map(passed).collect::<Vec<_>>(), [true, false, true]);
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
+use strongroom_domain::cluster::ClusterEvent;
 use strongroom_domain::trail::AuditEvent;
 use strongroom_local_cluster::ClusterPlan;
 use strongroom_node::seal::NodeKey;
@@ -194,9 +195,12 @@ async fn a_replaced_offline_identity_opens_no_later_backup() {
     assert_eq!(
         events,
         [
-            AuditEvent::RecipientRequested { recipient: recipient.clone() },
-            AuditEvent::RecipientAdded { recipient, asked_by },
-            AuditEvent::RecipientRemoved { recipient: first_recipient, key_version: Some(3) },
+            AuditEvent::Cluster(ClusterEvent::RecipientRequested { recipient: recipient.clone() }),
+            AuditEvent::Cluster(ClusterEvent::RecipientAdded { recipient, asked_by }),
+            AuditEvent::Cluster(ClusterEvent::RecipientRemoved {
+                recipient: first_recipient,
+                key_version: Some(3)
+            }),
         ]
     );
 }

@@ -3,8 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_domain::state::Row;
 use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
 use strongroom_store::format;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use strongroom_client::{BulkAnswer, ClientError, Deposit};
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_local_cluster::LocalClusterError;
 use strongroom_protocol::proto::{Consistency, FindRequest};
 use strongroom_trail::ChainHead;

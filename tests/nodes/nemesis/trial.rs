@@ -7,9 +7,10 @@ use std::time::Duration;
 use std::{fs, slice};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::reveals::decide::REPEAT_MAX_MS;
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_local_cluster::{ClusterPlan, Layout, NODES_MAX, NodePlan};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::NodeId;
@@ -290,7 +291,7 @@ impl Trial {
 fn is_split_by_a_clock(records: &[AuditRecord], reason: &str) -> bool {
     let is_copy = |record: &&AuditRecord| shown(slice::from_ref(record)).contains_key(reason);
     let shown_at = |record: &AuditRecord| match &record.event {
-        AuditEvent::RevealReconciled { reveal, .. } => reveal.at.min(record.at).0,
+        AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) => reveal.at.min(record.at).0,
         _ => record.at.0,
     };
     let times: Vec<u64> = records.iter().filter(is_copy).map(shown_at).collect();

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::{MembershipChange, TransferLeader};
 use strongroom_trail::ChainHead;

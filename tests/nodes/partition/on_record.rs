@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::filing::KeyEvent;
+use strongroom_domain::reveals::RevealEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_domain::trail::{self, AuditEvent};
 use strongroom_protocol::proto::FindRequest;
 use strongroom_trail::ChainHead;
@@ -94,17 +96,17 @@ fn of_reveals(records: &[AuditRecord]) -> BTreeMap<String, Vec<Record>> {
     for AuditRecord { sequence, by, source, event, .. } in records {
         let sequence = *sequence;
         let (reason, record) = match event {
-            AuditEvent::Reveal { key_id: key, reason, denied, .. } => {
+            AuditEvent::Reveals(RevealEvent::Reveal { key_id: key, reason, denied, .. }) => {
                 let was_shown = denied.is_none();
                 let (key, by, at) = (*key, by.clone(), source.node);
                 (reason, Record { sequence, key, by, at, was_shown })
             }
-            AuditEvent::RevealReconciled { reveal, .. } => {
+            AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) => {
                 let (key, by, at) = (reveal.key_id, reveal.by.clone(), reveal.source.node);
                 let was_shown = reveal.was_shown();
                 (&reveal.reason, Record { sequence, key, by, at, was_shown })
             }
-            AuditEvent::EscrowConflict { .. } => {
+            AuditEvent::Keys(KeyEvent::EscrowConflict { .. }) => {
                 panic!("nothing was escrowed in two ways: {event:?}")
             }
             _ => continue,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::trail::AuditEvent;
 use strongroom_protocol::proto::Consistency;
 use strongroom_values::ids::NodeId;
@@ -108,7 +109,7 @@ async fn an_approval_at_a_lone_survivor_is_used_and_audited_once() {
         assert_eq!(entries, expected.map(|says| (1, says)), "node {node}");
         assert_eq!(shown(&records), BTreeMap::from([("roof on fire".to_owned(), 1)]));
         let refused = records.iter().filter(|record| {
-            matches!(&record.event, AuditEvent::ApprovalRefused { approval, .. } if approval.to_string() == again)
+            matches!(&record.event, AuditEvent::Reveals(RevealEvent::ApprovalRefused { approval, .. }) if approval.to_string() == again)
         });
         assert_eq!(refused.count(), 1, "node {node}: what was tried after the heal is on record as well");
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::trail::AuditEvent;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
@@ -68,7 +69,7 @@ async fn a_removed_node_hands_over_the_reveals_of_a_lost_node() {
     let records = audit_of(&test, 1).await;
     assert_eq!(shown(&records), BTreeMap::from([("told".to_owned(), 1)]));
     let decided_by = records.iter().find_map(|record| match &record.event {
-        AuditEvent::RevealReconciled { reveal, .. } => Some(reveal.source.node),
+        AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) => Some(reveal.source.node),
         _ => None,
     });
     assert_eq!(decided_by, Some(4));

@@ -9,8 +9,9 @@ mod outages;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_values::ids::{JournalPlace, NodeId};
 
 use crate::common::*;
@@ -27,8 +28,10 @@ fn approvals(records: &[AuditRecord]) -> BTreeMap<JournalPlace, (usize, String)>
     let mut found: BTreeMap<JournalPlace, (usize, String)> = BTreeMap::new();
     for record in records {
         let (place, says) = match &record.event {
-            AuditEvent::ApprovalAskReconciled { place, ask } => (place, format!("asked {}", ask.approval)),
-            AuditEvent::ApprovalDecisionReconciled { place, decision } => {
+            AuditEvent::Reveals(RevealEvent::ApprovalAskReconciled { place, ask }) => {
+                (place, format!("asked {}", ask.approval))
+            }
+            AuditEvent::Reveals(RevealEvent::ApprovalDecisionReconciled { place, decision }) => {
                 let outcome = match (&decision.denied, decision.granted) {
                     (Some(_), _) => "denied",
                     (None, true) => "granted",
@@ -36,7 +39,7 @@ fn approvals(records: &[AuditRecord]) -> BTreeMap<JournalPlace, (usize, String)>
                 };
                 (place, format!("{outcome} {}", decision.approval))
             }
-            AuditEvent::RevealReconciled { place, reveal } => {
+            AuditEvent::Reveals(RevealEvent::RevealReconciled { place, reveal }) => {
                 let approval = reveal.approval.map(|approval| approval.to_string()).unwrap_or_default();
                 (place, format!("shown {approval}"))
             }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::Value;
 use strongroom_client::{Client, ClientError, RecoveredKey};
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::trail::AuditEvent;
 use strongroom_protocol::proto::FindRequest;
 use strongroom_values::ids::JournalPlace;
@@ -125,7 +126,9 @@ async fn reveals_of_a_restarted_lone_survivor_are_audited_in_the_new_cluster() {
         let reconciled: Vec<_> = records
             .iter()
             .filter_map(|record| match &record.event {
-                AuditEvent::RevealReconciled { place, reveal } if reveal.source.node == 1 => {
+                AuditEvent::Reveals(RevealEvent::RevealReconciled { place, reveal })
+                    if reveal.source.node == 1 =>
+                {
                     Some((place.sequence, reveal.clone(), record.at))
                 }
                 _ => None,

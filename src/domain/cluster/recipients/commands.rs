@@ -2,7 +2,7 @@
 //! key in every later backup, so adding a recipient takes two officers, as a purge does.
 //!
 //! A command is first proposed without a keyring. If it passes every check and needs a keyring, the reply is
-//! [`Reply::Unfinished`], and the node proposes it again with the next keyring. So no node runs the age plugin of a
+//! [unfinished](ApplyError::Unfinished), and the node proposes it again with the next keyring. So no node runs the age plugin of a
 //! recipient that only one person has asked for. Each change of the recipients in use replaces the keyring, so a
 //! keyring that follows the stored one was sealed to the current recipients.
 
@@ -15,33 +15,28 @@ use super::{
 use crate::approvals::consent::{self, ControlledAction};
 use crate::approvals::{RequestedAction, endings};
 use crate::callers::Operation;
-use crate::cluster::{KeyringRecord, keyring, lookup};
-use crate::context::{ApplyError, Context, check_count, requests};
-use crate::dispatch::Reply;
+use crate::cluster::{ClusterEvent, keyring, lookup};
+use crate::context::{ApplyError, Context, check_count};
+use crate::keys::KeyringRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 
 pub(crate) fn apply(
     context: &mut Context<'_>,
     change: &RecipientChange,
     keyring: Option<&KeyringRecord>,
-) -> Result<Reply, ApplyError> {
+) -> Result<(), ApplyError> {
     // In a salvage, a node repeats a removal that a restore has lost.
     let is_salvaged = context.by().role == Role::Node && matches!(change, RecipientChange::Remove(_));
     if !is_salvaged {
         context.check_role(Operation::ChangeRecipients, "change the offline recipients")?;
     }
     keyring.map(keyring::check_keyring).transpose()?;
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
-    }
     let OfflineRecipients(stored) = OfflineRecipients::read(context.state, context.at)?;
-    let reply = match change {
-        RecipientChange::Add(recipient) => add(context, stored, recipient, keyring)?,
-        RecipientChange::Remove(recipients) => remove(context, stored, recipients, keyring)?,
-    };
-    if reply == Reply::Unfinished { Ok(reply) } else { requests::remember(context, reply) }
+    match change {
+        RecipientChange::Add(recipient) => add(context, stored, recipient, keyring),
+        RecipientChange::Remove(recipients) => remove(context, stored, recipients, keyring),
+    }
 }
 
 /// Records the first officer's request, or adds the recipient once a second officer has approved.
@@ -50,7 +45,7 @@ fn add(
     mut stored: Vec<OfflineRecipient>,
     recipient: &str,
     keyring: Option<&KeyringRecord>,
-) -> Result<Reply, ApplyError> {
+) -> Result<(), ApplyError> {
     check_format(recipient)?;
     // A node's own key must not be an offline recipient, or removing that node would not lock it out.
     let nodes = lookup::nodes(context.state)?;
@@ -66,21 +61,23 @@ fn add(
     let (recipient, by, is_full) =
         (recipient.to_owned(), context.by(), stored.len() >= OFFLINE_RECIPIENTS_MAX);
     let action =
-        ControlledAction::of(context, RequestedAction::AddRecipient { recipient: recipient.clone() }, None)?;
+        ControlledAction::of(context, RequestedAction::AddRecipient { recipient: recipient.clone() }, None);
     match stored.iter_mut().find(|entry| entry.recipient == recipient) {
         Some(entry) => {
             let Some(asked_by) = entry.asked_by.clone().filter(|_| entry.waits_until().is_some()) else {
-                return Ok(Reply::RecipientsChanged);
+                return Ok(());
             };
-            let Some(consent) = action.consent(context)? else { return ask(context, action) };
-            let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
+            let Some(consent) = action.consent(context)? else {
+                return consent::request_mandatory_approval(context, action);
+            };
+            let Some(keyring) = keyring else { return Err(ApplyError::Unfinished) };
             keyring::check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
             (entry.since, entry.agreed_by) = (context.at, Some(consent.second.clone()));
             context.state.put(keyring);
-            context.audit(AuditEvent::RecipientAdded { recipient, asked_by });
+            context.audit(ClusterEvent::RecipientAdded { recipient, asked_by });
             context.state.put(&OfflineRecipients(stored));
             consent.use_up(context)?;
-            Ok(Reply::RecipientsChanged)
+            Ok(())
         }
         None if is_full => Err(Refusal::Conflict(format!(
             "{OFFLINE_RECIPIENTS_MAX} offline recipients (disaster recovery keys) are in use or awaiting \
@@ -89,7 +86,7 @@ fn add(
         ))
         .into()),
         None => {
-            context.audit(AuditEvent::RecipientRequested { recipient: recipient.clone() });
+            context.audit(ClusterEvent::RecipientRequested { recipient: recipient.clone() });
             stored.push(OfflineRecipient {
                 recipient,
                 since: context.at,
@@ -97,15 +94,9 @@ fn add(
                 agreed_by: None,
             });
             context.state.put(&OfflineRecipients(stored));
-            ask(context, action)
+            consent::request_mandatory_approval(context, action)
         }
     }
-}
-
-/// Requests the approval of a second officer.
-fn ask(context: &mut Context<'_>, action: ControlledAction) -> Result<Reply, ApplyError> {
-    consent::request_mandatory_approval(context, action)?;
-    Ok(Reply::RecipientsChanged)
 }
 
 fn remove(
@@ -113,7 +104,7 @@ fn remove(
     stored: Vec<OfflineRecipient>,
     recipients: &[String],
     keyring: Option<&KeyringRecord>,
-) -> Result<Reply, ApplyError> {
+) -> Result<(), ApplyError> {
     check_count("recipients", recipients.len(), OFFLINE_RECIPIENTS_MAX)?;
     for recipient in recipients {
         check_format(recipient)?;
@@ -151,7 +142,7 @@ fn remove(
             RequestedAction::RemoveRecipients { recipients },
             None,
         )?;
-        let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
+        let Some(keyring) = keyring else { return Err(ApplyError::Unfinished) };
         // The holder of a removed identity may have the data keys, from any earlier backup.
         keyring::check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
         context.state.put(keyring);
@@ -164,10 +155,10 @@ fn remove(
     )?;
     for entry in removed {
         let key_version = new_key_version.filter(|_| is_in_use(&entry));
-        context.audit(AuditEvent::RecipientRemoved { recipient: entry.recipient, key_version });
+        context.audit(ClusterEvent::RecipientRemoved { recipient: entry.recipient, key_version });
     }
     context.state.put(&OfflineRecipients(remaining));
-    Ok(Reply::RecipientsChanged)
+    Ok(())
 }
 
 /// Only bounds what is stored and printed. The node that received the request has already parsed the recipient.

@@ -7,6 +7,7 @@ use strongroom_values::ids::{Identity, Timestamp};
 use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 
 use super::ClusterRecord;
+use crate::approvals::{Request, RequestedAction};
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -49,8 +50,15 @@ impl OfflineRecipients {
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn read(rows: &dyn Rows, at: Timestamp) -> Result<Self, StateError> {
-        if let Some(Self(mut all)) = rows.row(ONLY_ROW)? {
-            all.retain(|one| one.waits_until().is_none_or(|until| at < until));
+        if let Some(Self(stored)) = rows.row(ONLY_ROW)? {
+            let mut all = Vec::new();
+            for one in stored {
+                if one.waits_until().map_or(Ok(true), |until| {
+                    Ok::<_, StateError>(at < until && one.is_requested(rows, at)?)
+                })? {
+                    all.push(one);
+                }
+            }
             return Ok(Self(all));
         }
         let first = rows.row::<ClusterRecord>(ONLY_ROW)?.map(|cluster| OfflineRecipient {
@@ -73,6 +81,18 @@ impl OfflineRecipients {
 }
 
 impl OfflineRecipient {
+    /// Whether the request of the officer who has asked for it is still open.
+    fn is_requested(&self, rows: &dyn Rows, at: Timestamp) -> Result<bool, StateError> {
+        let open = Request::open_for(
+            rows,
+            &RequestedAction::AddRecipient { recipient: self.recipient.clone() },
+            at,
+        )?;
+        Ok(open
+            .iter()
+            .any(|request| Some(request.asked_by.person()) == self.asked_by.as_ref().map(Identity::person)))
+    }
+
     /// The end of its wait for a second officer; `None` if it is in use.
     pub fn waits_until(&self) -> Option<Timestamp> {
         let until = Timestamp(self.since.0.saturating_add(REQUEST_DAYS * DAY_MS));

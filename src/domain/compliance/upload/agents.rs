@@ -4,18 +4,16 @@ use strongroom_values::ids::{MachineId, Timestamp, VolumeId};
 use strongroom_values::key_state::KeyState;
 
 use super::UploadOutcome;
-use crate::compliance::{requirements, upload};
+use crate::compliance::{ComplianceEvent, requirements, upload};
 use crate::computers::devices::agent_record::{AgentRecord, Doubt, Noted};
 use crate::computers::names::domain_by;
 use crate::computers::reported::agent::AgentReport;
 use crate::computers::reported::{MachineReport, Merged};
-use crate::computers::{self, basics, past};
+use crate::computers::{self, basics};
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
 use crate::keys::KeyRecord;
 use crate::state::StateError;
 use crate::state::keyed::KeyedRow as _;
-use crate::trail::AuditEvent;
 
 /// Stores a compliance report. `agent_report`, which describes the agent's own work, is stored only if `report` is the
 /// computer's newest.
@@ -23,23 +21,23 @@ pub(crate) fn report(
     context: &mut Context<'_>,
     report: &MachineReport,
     agent_report: &AgentReport,
-) -> Result<Reply, ApplyError> {
+) -> Result<Vec<UploadOutcome>, ApplyError> {
     agent_report.check()?;
-    let reply = upload::apply(context, std::slice::from_ref(report))?;
-    if matches!(&reply, Reply::ComplianceNoted(outcomes) if is_newest(outcomes)) {
+    let outcomes = upload::apply(context, std::slice::from_ref(report), true)?;
+    if is_newest(&outcomes) {
         let id = basics::resolve_and_note(context, &report.machine, domain_by(context.by(), &report.domain))?;
-        let device = context.command.source.device();
+        let device = context.source.device();
         // Only the sender of the main report counts. A stranger using the name could otherwise hide or fake a change.
         let access = computers::access(context.state, &id)?;
         if access
             .as_ref()
             .is_some_and(|access| access.reporter.is_none_or(|(reporter, _)| reporter != device))
         {
-            return Ok(reply);
+            return Ok(outcomes);
         }
         let is_authoritative = access.is_none_or(|access| access.is_authoritative(device));
         let now = context.at;
-        edit_agent(context, &id, |record| {
+        edit_and_audit(context, &id, |record| {
             let agent_report = AgentReport {
                 changed_at: agent_report.changed_at.filter(|_| is_authoritative),
                 ..agent_report.clone()
@@ -53,7 +51,7 @@ pub(crate) fn report(
             }
         })?;
     }
-    Ok(reply)
+    Ok(outcomes)
 }
 
 /// Whether one of the uploaded reports has become the newest of its computer.
@@ -65,10 +63,7 @@ pub(crate) fn is_newest(outcomes: &[UploadOutcome]) -> bool {
 
 /// Clears the stored [`AgentReport`], because a newer compliance report has arrived without one.
 pub(crate) fn forget_report(context: &mut Context<'_>, id: &MachineId) -> Result<(), StateError> {
-    edit_agent(context, id, |record| {
-        record.report = None;
-        Noted::default()
-    })
+    AgentRecord::edit(context, id, |record| record.report = None)
 }
 
 /// Records that `key` was revealed at the time `at`. This counts as a recovery only if the key can open a fixed drive,
@@ -86,7 +81,7 @@ pub(crate) fn note_reveal(
     }
     // Use the time of the report, not that of the last contact: an importer may repeat an old report every night.
     match computers::last_contact(context.state, &key.machine)?.and_then(|contact| contact.said) {
-        Some(last_report) => edit_agent(context, &key.machine, |record| Noted {
+        Some(last_report) => edit_and_audit(context, &key.machine, |record| Noted {
             change: None,
             unusual: record.note_reveal(key, at, last_report.at),
         }),
@@ -102,7 +97,7 @@ pub(crate) fn join(
     is_newer: bool,
 ) -> Result<(), StateError> {
     let (from_record, now) = (AgentRecord::read(context.state, &from.row_key())?, context.at);
-    edit_agent(context, into, |record| {
+    AgentRecord::edit(context, into, |record| {
         from_record.iter().for_each(|from_record| record.absorb(from_record));
         let doubts = (from_record.as_ref().and_then(|from_record| from_record.doubt), record.doubt);
         let (newer, older) = if is_newer { doubts } else { (doubts.1, doubts.0) };
@@ -111,7 +106,6 @@ pub(crate) fn join(
         if is_newer {
             record.report = from_record.and_then(|from_record| from_record.report);
         }
-        Noted::default()
     })
 }
 
@@ -123,25 +117,19 @@ pub(crate) fn delete(context: &mut Context<'_>, id: &MachineId) -> Result<(), St
 }
 
 /// Applies `change` to a computer's agent record, and audits the drive change or unusual recovery that it returns.
-pub(crate) fn edit_agent(
+fn edit_and_audit(
     context: &mut Context<'_>,
     id: &MachineId,
     change: impl FnOnce(&mut AgentRecord) -> Noted,
 ) -> Result<(), StateError> {
-    let stored =
-        AgentRecord::read(context.state, &id.row_key())?.unwrap_or_else(|| AgentRecord::none(id.clone()));
-    let mut record = stored.clone();
-    let noted = change(&mut record);
+    let (noted, unusual_at) = AgentRecord::edit(context, id, |record| (change(record), record.unusual_at))?;
     if let Some(changed_at) = noted.change {
-        context.audit(AuditEvent::DriveChanged { machine: id.clone(), changed_at });
+        context.audit(ComplianceEvent::DriveChanged { machine: id.clone(), changed_at });
     }
-    if let Some((cause, recovered_at)) = noted.unusual.zip(record.unusual_at) {
+    if let Some((cause, recovered_at)) = noted.unusual.zip(unusual_at) {
         let (_, group) = requirements::of(context.state, id, context.at)?;
-        context.audit(AuditEvent::UnusualRecovery { machine: id.clone(), cause, recovered_at, group });
+        context.audit(ComplianceEvent::UnusualRecovery { machine: id.clone(), cause, recovered_at, group });
     }
-    if record != stored {
-        past::note_agent(context.state, (&stored, &record), context.at)?;
-        record.put(context.state, &id.row_key());
-    }
+
     Ok(())
 }

@@ -15,7 +15,7 @@ pub(crate) mod others;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{Invalid, MachineId, Role, Timestamp};
+use strongroom_values::ids::{MachineId, Role, Timestamp};
 use strongroom_values::refusal::Refusal;
 
 use crate::callers::Operation;
@@ -30,17 +30,46 @@ use crate::computers::reported::{
     MachineReport, Merged, ReportMerger,
 };
 use crate::computers::{self, MachineRecord, basics, life, need};
-use crate::context::{ApplyError, Context};
-use crate::dispatch::{Action, Reply};
+use crate::context::{ApplyError, Context, check_count};
 use crate::filing::rotation;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// The maximum number of uploads in one command.
 pub const COMPLIANCE_BATCH_MAX: usize = 256;
 
+/// One device that repeats its last report.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contact {
+    /// The machine.
+    pub machine: MachineId,
+    /// The time, by the device's clock.
+    pub at: Timestamp,
+    /// [`MachineReport::digest`] of the report.
+    pub digest: [u8; 32],
+}
+
+/// The outcome for one compliance report.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UploadOutcome {
+    /// The report was accepted.
+    Taken {
+        /// How it relates to earlier reports.
+        merged: Merged,
+        /// Since when the machine owes a rotation. The device learns it with the answer.
+        rotation_owed_since: Option<Timestamp>,
+    },
+    /// Refused; nothing was changed.
+    Refused(Refusal),
+}
+
 /// Stores full reports.
-pub(crate) fn apply(context: &mut Context<'_>, reports: &[MachineReport]) -> Result<Reply, ApplyError> {
-    check_batch("reports", reports.len())?;
+/// `is_of_agent` says that the reports come with what the agent says of its own work.
+pub(crate) fn apply(
+    context: &mut Context<'_>,
+    reports: &[MachineReport],
+    is_of_agent: bool,
+) -> Result<Vec<UploadOutcome>, ApplyError> {
+    check_count("reports", reports.len(), COMPLIANCE_BATCH_MAX)?;
     let mut outcomes: Vec<Option<UploadOutcome>> = vec![None; reports.len()];
     // Group the reports by computer, so that each computer's rows are read and written once for the whole batch.
     let mut by_machine: BTreeMap<(&MachineId, &str), Vec<(usize, MachineReport)>> = BTreeMap::new();
@@ -57,13 +86,13 @@ pub(crate) fn apply(context: &mut Context<'_>, reports: &[MachineReport]) -> Res
         let (indexes, reports): (Vec<usize>, Vec<MachineReport>) = reports.into_iter().unzip();
         // Resolve each name only now, because it may mean a computer that this batch has just created.
         let machine = basics::resolve_and_note(context, name, domain)?;
-        let stored = receive(context, &machine, domain, reports)?;
+        let stored = receive(context, &machine, domain, reports, is_of_agent)?;
         for (index, outcome) in indexes.into_iter().zip(stored) {
             outcomes[index] = Some(outcome);
         }
     }
     // Every report has its outcome by now.
-    Ok(Reply::ComplianceNoted(outcomes.into_iter().flatten().collect()))
+    Ok(outcomes.into_iter().flatten().collect())
 }
 
 /// Stores the reports that the caller has sent for `machine`, under any of its names.
@@ -72,6 +101,7 @@ fn receive(
     machine: &MachineId,
     domain: &str,
     mut reports: Vec<MachineReport>,
+    is_of_agent: bool,
 ) -> Result<Vec<UploadOutcome>, StateError> {
     reports.iter_mut().for_each(|report| report.machine.clone_from(machine));
     note_agents_domain(context, machine, domain)?;
@@ -98,7 +128,7 @@ fn receive(
     }
     others::make_way(context, &edit)?;
     let stored = store(context, machine, reports, Some(edit))?;
-    if !matches!(context.command.action, Action::ReportAgent { .. }) && agents::is_newest(&stored) {
+    if !is_of_agent && agents::is_newest(&stored) {
         agents::forget_report(context, machine)?;
     }
     Ok(stored)
@@ -132,8 +162,11 @@ fn keep_names(
 
 /// Stores check-ins that confirm, by its digest, that the stored report is still current. If the computer has no stored
 /// report or a different one, the reply asks for the full report.
-pub(crate) fn apply_contacts(context: &mut Context<'_>, contacts: &[Contact]) -> Result<Reply, ApplyError> {
-    check_batch("contacts", contacts.len())?;
+pub(crate) fn apply_contacts(
+    context: &mut Context<'_>,
+    contacts: &[Contact],
+) -> Result<Vec<UploadOutcome>, ApplyError> {
+    check_count("contacts", contacts.len(), COMPLIANCE_BATCH_MAX)?;
     let mut outcomes = Vec::with_capacity(contacts.len());
     for contact in contacts {
         outcomes.push(match check_may_report(context, &contact.machine) {
@@ -141,17 +174,7 @@ pub(crate) fn apply_contacts(context: &mut Context<'_>, contacts: &[Contact]) ->
             Err(error) => UploadOutcome::Refused(error.into_refusal()?),
         });
     }
-    Ok(Reply::ComplianceNoted(outcomes))
-}
-
-fn check_batch(field: &str, length: usize) -> Result<(), Invalid> {
-    if (1..=COMPLIANCE_BATCH_MAX).contains(&length) {
-        return Ok(());
-    }
-    Err(Invalid::new(
-        field,
-        format!("The list has {length} entries. Send 1 to {COMPLIANCE_BATCH_MAX} in one request."),
-    ))
+    Ok(outcomes)
 }
 
 fn check_may_report(context: &Context<'_>, machine: &MachineId) -> Result<(), ApplyError> {
@@ -216,7 +239,7 @@ fn merge(
     reports: Vec<MachineReport>,
     mut edit: Option<&mut AccessEdit>,
 ) -> Result<MergedReports, StateError> {
-    let stamp = context.command.at;
+    let stamp = context.stamp;
     let mut merger = ReportMerger::new(&*context.state, id, computers::last_report(context.state, id)?);
     let (mut merged, mut to_note) = (Vec::with_capacity(reports.len()), Vec::new());
     for report in reports {
@@ -257,7 +280,7 @@ fn confirm(context: &mut Context<'_>, contact: &Contact) -> Result<UploadOutcome
     let changed = UploadOutcome::Taken { merged: Merged::Changed, rotation_owed_since: None };
     // `Changed` asks the device for the full report, which will update the last check-in.
     let Some(mut last) = last_report else { return Ok(changed) };
-    let merged = last.confirm(contact.at, context.command.at, &contact.digest);
+    let merged = last.confirm(contact.at, context.stamp, &contact.digest);
     if merged == Merged::Changed {
         return Ok(changed);
     }
@@ -357,31 +380,6 @@ fn write_history(context: &mut Context<'_>, id: &MachineId, writes: HistoryWrite
     if let Some(index) = index {
         context.state.put(&index);
     }
-}
-
-/// One device that repeats its last report.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Contact {
-    /// The machine.
-    pub machine: MachineId,
-    /// The time, by the device's clock.
-    pub at: Timestamp,
-    /// [`MachineReport::digest`] of the report.
-    pub digest: [u8; 32],
-}
-
-/// The outcome for one compliance report.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum UploadOutcome {
-    /// The report was accepted.
-    Taken {
-        /// How it relates to earlier reports.
-        merged: Merged,
-        /// Since when the machine owes a rotation. The device learns it with the answer.
-        rotation_owed_since: Option<Timestamp>,
-    },
-    /// Refused; nothing was changed.
-    Refused(Refusal),
 }
 
 #[cfg(test)]

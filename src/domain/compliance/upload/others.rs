@@ -6,8 +6,8 @@
 
 use strongroom_values::ids::{DeviceId, Timestamp};
 
-use super::{UploadOutcome, agents, store};
-use crate::computers::devices::agent_record::{AgentRecord, Noted, OtherReport};
+use super::{UploadOutcome, store};
+use crate::computers::devices::agent_record::{AgentRecord, OtherReport};
 use crate::computers::edit::AccessEdit;
 use crate::computers::reported::record::credible_time;
 use crate::computers::reported::{MachineReport, Merged};
@@ -39,7 +39,7 @@ pub(super) fn store_beside(
     let machine: MachineRecord = context.state.required(&edit.access.machine.row_key())?;
     let (mut outcomes, mut newest) = (Vec::new(), None);
     for report in reports {
-        let at = credible_time(report.at, context.command.at);
+        let at = credible_time(report.at, context.stamp);
         edit.note_drives_and_users(context, &machine, (&report, at))?;
         outcomes.push(super::accepted_outcome(
             Merged::Newest { state_changed: false, clock_ahead: report.at > at },
@@ -72,7 +72,7 @@ fn store_other_report(
     report: MachineReport,
     at: Timestamp,
 ) -> Result<(), StateError> {
-    agents::edit_agent(context, &report.machine.clone(), |record| {
+    AgentRecord::edit(context, &report.machine.clone(), |record| {
         record.other_reports.retain(|old| old.device != device);
         // The users are already recorded. Leaving them out here means that `person forget` need not search this row.
         record.other_reports.push(OtherReport {
@@ -80,7 +80,6 @@ fn store_other_report(
             report: MachineReport { users: Vec::new(), ..report },
             at,
         });
-        Noted::default()
     })
 }
 

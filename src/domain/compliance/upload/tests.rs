@@ -8,16 +8,20 @@ use strongroom_values::tally::DAY_MS;
 use strongroom_values::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
 use uuid::Uuid;
 
+use super::*;
 use crate::computers::reported::contact::CONFIRMATIONS_MAX;
 use crate::computers::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
-use crate::computers::reported::history::{HISTORY_MAX_BYTES, HISTORY_MAX_DAYS, OPEN_RUNS_MAX, OPEN_RUNS_MAX_BYTES};
-use crate::computers::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, MachineReport, StateAt, VolumeReport, self};
-use crate::computers::{MachineRecord, self};
+use crate::computers::reported::history::{
+    HISTORY_MAX_BYTES, HISTORY_MAX_DAYS, OPEN_RUNS_MAX, OPEN_RUNS_MAX_BYTES,
+};
+use crate::computers::reported::{
+    self, ComplianceChange, ComplianceRecord, HistoryIndex, MachineReport, StateAt, VolumeReport,
+};
+use crate::computers::{self, MachineRecord};
 use crate::dispatch::{Action, Command, Reply};
 use crate::state::memory::Memory;
-use crate::state::{Encode, Row, Rows, State, Table, record, self};
+use crate::state::{self, Encode, Row, Rows, State, Table, record};
 use crate::testing::{apply, command, initialize, report};
-use super::*;
 
 /// Rows that every command reads or writes: the cluster, the heads, the feature level.
 const OF_EVERY_COMMAND: usize = 4;

@@ -5,7 +5,7 @@ use strongroom_rows::StateError;
 use strongroom_values::ids::{DeviceId, KeyId, MachineId, Timestamp};
 use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
-use crate::compliance::upload::agents;
+use crate::computers::past;
 use crate::computers::reported::MachineReport;
 use crate::computers::reported::agent::AgentReport;
 use crate::computers::row::Computer;
@@ -119,6 +119,22 @@ impl KeyedRow for AgentRecord {
 }
 
 impl AgentRecord {
+    /// Changes the record of the computer `id`, and keeps what reports of the past need of it.
+    pub(crate) fn edit<T>(
+        context: &mut Context<'_>,
+        id: &MachineId,
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> Result<T, StateError> {
+        let stored = Self::read(context.state, &id.row_key())?.unwrap_or_else(|| Self::none(id.clone()));
+        let mut record = stored.clone();
+        let result = change(&mut record);
+        if record != stored {
+            past::note_agent(context.state, (&stored, &record), context.at)?;
+            record.put(context.state, &id.row_key());
+        }
+        Ok(result)
+    }
+
     pub(crate) fn none(machine: MachineId) -> Self {
         Self {
             machine,
@@ -214,12 +230,11 @@ pub(crate) fn follow_access(context: &mut Context<'_>, access: &Computer) -> Res
         return Ok(());
     }
     let now = context.at;
-    agents::edit_agent(context, &access.machine, |record| {
+    AgentRecord::edit(context, &access.machine, |record| {
         record.doubt = next_doubt(record.doubt, access, now);
         record
             .other_reports
             .retain(|other| Some(other.device) != reporter && access.is_in_use(Some(other.device)));
-        Noted::default()
     })
 }
 

@@ -54,7 +54,7 @@ impl Computer {
     ) -> Result<Option<ObsoleteKeys>, StateError> {
         let needs_keys =
             device.is_some() || !self.usage.locked.is_empty() || report.volumes.iter().any(is_locked);
-        let keys = if needs_keys { keys_of(rows, machine)? } else { Vec::new() };
+        let keys = if needs_keys { keys_of(rows, &machine.id)? } else { Vec::new() };
         let Some(id) = device else {
             self.note_locks(device, report, &keys, now);
             // A manually issued certificate may survive a reinstallation, so only the keys can show that one happened.

@@ -1,11 +1,11 @@
-//! Enrolment: a device gets its certificate from any node, in exchange for an enrolment key.
+//! The enrolled devices, and the enrolment keys that they have come with.
 //!
 //! The state holds the public key of every enrolled device, and a node looks it up on each request. Revoking a device
 //! therefore needs no revocation list, and a removed node, which could still sign a certificate, cannot impersonate a
 //! device.
 //!
 //! Enrolling under a computer's name gives access to none of its keys: the device must prove each key by sending the
-//! secret (see `access::updates::agent`). A name that is already in use therefore neither blocks a new device nor
+//! secret (see `computers::devices::proofs`). A name that is already in use therefore neither blocks a new device nor
 //! revokes an old one. The row of a name holds its newest device, and `Namesakes` holds the earlier ones.
 //!
 //! A [`ComputerCertificate`] acts as an enrolment key for the one name in it. Its device must prove each key too,

@@ -1,5 +1,16 @@
-//! The devices that have used a computer's name, and how far each is trusted. A *device* is one enrolled installation,
-//! and it *proves* a key by sending the key's secret. `access::computer::devices` explains the rules.
+//! The devices that have used a computer's name, and how far each is trusted.
+//!
+//! A *device* is an enrolled agent, or a fleet key: the token with which Macs check in. It *proves* a key by sending
+//! the key's secret. A `device` of `None` is a fully trusted caller, such as one with a certificate that was issued by
+//! hand.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `trust`, `installations` | how far a device is trusted, and how several with one name are related |
+//! | `enrolled` | the public keys of enrolled devices |
+//! | `callers` | adds a device that calls, and raises or lowers its trust |
+//! | `proofs`, `drives`, `system_volume` | what follows from the keys that it sends, and from the drives in its report |
+//! | `sender`, `agent_record` | who has sent the computer's report, and what its agent says of its own work |
 
 pub mod agent_record;
 pub(crate) mod callers;

@@ -1,10 +1,10 @@
 //! The device that has sent a computer's report, and whether it is revoked. A revoked device cannot report that its drives
 //! have changed, so its last report shows nothing from the revocation on.
 
-use crate::computers::row::Computer;
-use crate::state::{Rows, StateError};
 use super::Sender;
 use super::enrolled::DeviceRecord;
+use crate::computers::row::Computer;
+use crate::state::{Rows, StateError};
 
 impl Sender {
     /// The sender for `computer` as it is about to be stored.

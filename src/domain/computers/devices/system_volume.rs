@@ -43,7 +43,7 @@ impl MachineAccess {
             return Ok(());
         }
 
-        let (before, keys) = (self.system_volume.take(), keys_of(rows, machine)?);
+        let (before, keys) = (self.system_volume.take(), keys_of(rows, &machine.id)?);
         let is_on_system = |key: &KeyRecord| {
             // No device lists a key under an ID that the cluster derived.
             let cannot_be_listed = system.recovery_keys.is_none() || key.id.is_derived();

@@ -33,9 +33,9 @@ pub(crate) fn run<'a, T, E: From<StateError>>(
     context: &mut Context<'a>,
     steps: impl FnOnce(&mut Context<'a>) -> Result<T, E>,
 ) -> Result<T, E> {
-    context.batch.postponed = Some(BTreeSet::new());
+    context.notes_mut::<BatchNotes>().postponed = Some(BTreeSet::new());
     let result = steps(context);
-    for id in context.batch.postponed.take().unwrap_or_default() {
+    for id in context.notes_mut::<BatchNotes>().postponed.take().unwrap_or_default() {
         recompute(context, &id)?;
     }
     result
@@ -43,7 +43,9 @@ pub(crate) fn run<'a, T, E: From<StateError>>(
 
 /// Recomputes what depends on all keys of a computer, now or at the end of the command.
 pub(crate) fn keys_changed(context: &mut Context<'_>, id: &MachineId) -> Result<(), StateError> {
-    let Some(postponed) = &mut context.batch.postponed else { return recompute(context, id) };
+    let Some(postponed) = &mut context.notes_mut::<BatchNotes>().postponed else {
+        return recompute(context, id);
+    };
     postponed.insert(id.clone());
     Ok(())
 }
@@ -51,8 +53,9 @@ pub(crate) fn keys_changed(context: &mut Context<'_>, id: &MachineId) -> Result<
 /// Does the postponed work of a computer now. Call this before keys are archived or the computer is merged, because the
 /// work needs the keys and users as they are. No [`AccessEdit`] may be open.
 pub(crate) fn flush(context: &mut Context<'_>, id: &MachineId) -> Result<(), StateError> {
-    context.batch.drive_keys = None;
-    let is_due = context.batch.postponed.as_mut().is_some_and(|postponed| postponed.remove(id));
+    context.notes_mut::<BatchNotes>().drive_keys = None;
+    let is_due =
+        context.notes_mut::<BatchNotes>().postponed.as_mut().is_some_and(|postponed| postponed.remove(id));
     if is_due { recompute(context, id) } else { Ok(()) }
 }
 
@@ -61,9 +64,11 @@ pub(crate) fn drive_keys(
     context: &mut Context<'_>,
     machine: &MachineId,
 ) -> Result<Vec<DriveKey>, StateError> {
-    let changed = std::mem::take(&mut context.batch.changed_keys);
-    let keys = match context.batch.drive_keys.take() {
-        Some((last, mut keys)) if last == *machine && context.batch.postponed.is_some() => {
+    let changed = std::mem::take(&mut context.notes_mut::<BatchNotes>().changed_keys);
+    let keys = match context.notes_mut::<BatchNotes>().drive_keys.take() {
+        Some((last, mut keys))
+            if last == *machine && context.notes_mut::<BatchNotes>().postponed.is_some() =>
+        {
             keys.retain(|key| !changed.contains(&key.id));
             for id in changed {
                 keys.extend(DriveKey::read(context.state, machine, id)?);
@@ -72,7 +77,7 @@ pub(crate) fn drive_keys(
         }
         _ => DriveKey::all_of(context.state, machine)?,
     };
-    context.batch.drive_keys = Some((machine.clone(), keys.clone()));
+    context.notes_mut::<BatchNotes>().drive_keys = Some((machine.clone(), keys.clone()));
     Ok(keys)
 }
 

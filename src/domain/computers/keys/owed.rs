@@ -49,7 +49,7 @@ pub fn status_with(
     machine: &MachineRecord,
     named: &[KeyId],
 ) -> Result<RotationStatus, StateError> {
-    let keys = keys_of(rows, machine)?.into_iter().filter_map(|known| {
+    let keys = keys_of(rows, &machine.id)?.into_iter().filter_map(|known| {
         let owes = known.owes_since(machine);
         (owes.is_some() || known.key.state == KeyState::Pending || named.contains(&known.key.id))
             .then_some((known.key, owes))
@@ -62,7 +62,7 @@ pub(crate) fn rotation_due_since(
     context: &Context<'_>,
     machine: &MachineRecord,
 ) -> Result<Option<Timestamp>, StateError> {
-    Ok(earliest_due(machine, &keys_of(context.state, machine)?))
+    Ok(earliest_due(machine, &keys_of(context.state, &machine.id)?))
 }
 
 pub(crate) fn earliest_due(machine: &MachineRecord, keys: &[MachineKeyState]) -> Option<Timestamp> {

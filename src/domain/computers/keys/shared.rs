@@ -9,13 +9,15 @@ use crate::computers::lookup;
 use crate::computers::row::MachineAccess;
 use crate::context::Context;
 use crate::keys::sources::SecretRecord;
-use crate::keys::{KeyRecord, self};
+use crate::keys::{self, KeyRecord};
 use crate::state::RowsExt as _;
-use crate::state::keyed::KeyedRow as _;
 
 /// An escrow is compared with at most this many copies, the newest. A thousand clones of one image must not cost a
 /// million reads.
 pub(crate) const COMPARED_MAX: usize = 16;
+/// Most keys of one computer that are marked as shared with another computer. The oldest mark is dropped first. The
+/// limit exists because every change to the computer reads these keys.
+const SHARED_KEYS_MAX: usize = 16;
 
 /// The newest keys that have `secret`.
 pub(crate) fn newest(context: &Context<'_>, secret: &SecretRecord) -> Result<Vec<KeyRecord>, StateError> {
@@ -53,10 +55,6 @@ pub(crate) fn update_shared_marks(
     }
     Ok(())
 }
-
-/// Most keys of one computer that are marked as shared with another computer. The oldest mark is dropped first. The
-/// limit exists because every change to the computer reads these keys.
-const SHARED_KEYS_MAX: usize = 16;
 
 /// Unmarks the shared keys that are no longer in use on this computer, and returns their fingerprints.
 pub(crate) fn unmark_unused_shared_keys(

@@ -4,6 +4,7 @@ use strongroom_values::ids::{Invalid, MachineId, RequestId, Timestamp};
 use strongroom_values::tally::DAY_MS;
 use strongroom_values::words::{Conversion, Protection, VolumeKind};
 
+use super::{Loss, RetiredBy};
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::approvals::{RequestedAction, consent, endings};
 use crate::callers::reason::EndCause;
@@ -11,15 +12,13 @@ use crate::computers::edit::AccessEdit;
 use crate::computers::need::opened_by;
 use crate::computers::reported::StateAt;
 use crate::computers::row::{Computer, MachineAccess};
-use crate::computers::{basics, lookup};
+use crate::computers::{ComputerEvent, basics, lookup};
 use crate::context::{ApplyError, Context};
 use crate::import_log::ImportLog;
+use crate::import_log::totals::ImportNotes;
 use crate::keys;
-use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
 use crate::ties::assignments::End;
-use crate::trail::AuditEvent;
-use super::{Loss, RetiredBy};
 
 /// An import does not retire a computer that has checked in within this time: it may have moved to another directory.
 const IN_USE_DAYS: u64 = 30;
@@ -41,7 +40,7 @@ pub(crate) fn retire(
         None => life.retire(cause, reason, context.at),
     }
     basics::ask_for_whole_report(context, &machine)?;
-    context.audit(AuditEvent::MachineRetired { machine, cause, reason: reason.to_owned() });
+    context.audit(ComputerEvent::MachineRetired { machine, cause, reason: reason.to_owned() });
     Ok(())
 }
 
@@ -56,7 +55,7 @@ pub(crate) fn end_retirement(context: &mut Context<'_>, edit: &mut AccessEdit, w
                 |(at, cause): &mut End| was_mistake && *cause == EndCause::Retired && *at >= retirement.since;
             assignments.iter_mut().for_each(|own| _ = own.end.take_if(is_listed_again));
         }
-        context.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
+        context.audit(ComputerEvent::MachineReactivated { machine: edit.access.machine.clone() });
     }
 }
 
@@ -66,7 +65,7 @@ pub(crate) fn reactivate(context: &mut Context<'_>, edit: &mut AccessEdit) -> Re
         consent::require_approval(context, RequestedAction::EndLoss, Some(&edit.access.machine))?;
     }
     if edit.access.life.loss.take().is_some() && edit.access.life.retirement().is_none() {
-        context.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
+        context.audit(ComputerEvent::MachineReactivated { machine: edit.access.machine.clone() });
     }
     end_retirement(context, edit, true);
     Ok(())
@@ -94,7 +93,7 @@ pub(crate) fn note_source(
             {
                 edit.access.life.is_retired_in_source = true;
                 if edit.access.life.retirement().is_none() {
-                    context.imported.machines.retired += 1;
+                    context.notes_mut::<ImportNotes>().retired += 1;
                     retire(context, edit, RetiredBy::Import, "")?;
                 }
             }
@@ -156,7 +155,7 @@ pub(crate) fn mark_lost(
     });
     let (reason, was_encrypted) = (reason.to_owned(), last_report.map(|(_, is_protected)| is_protected));
     edit.access.life.loss = Some(Loss { at, reason: reason.clone(), last_report });
-    context.audit(AuditEvent::MachineLost { machine, lost_at: at, reason, was_encrypted });
+    context.audit(ComputerEvent::MachineLost { machine, lost_at: at, reason, was_encrypted });
     Ok(())
 }
 

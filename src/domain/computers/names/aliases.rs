@@ -3,12 +3,12 @@
 use strongroom_rows::StateError;
 use strongroom_values::ids::MachineId;
 
+use super::{MachineName, reported_names};
 use crate::computers::row::MachineAccess;
 use crate::computers::{names, past};
 use crate::context::Context;
 use crate::policy;
 use crate::state::{Row, Rows, StateExt as _};
-use super::{MachineName, reported_names};
 
 /// Frees a former id or the serial number of `machine` for other computers. A search still finds `machine` by it.
 pub(crate) fn free_id(context: &mut Context<'_>, machine: &MachineId, id: &MachineId) {

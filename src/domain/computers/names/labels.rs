@@ -1,5 +1,8 @@
-//! *Labels*: the name, serial number, TPM state and OU that a device or an importer gives for a computer.
-//! `access::updates::labels` stores them.
+//! *Labels*: the name, serial number, TPM state and OU that a device or an importer gives for a computer, and every
+//! name that it has had.
+//!
+//! A serial number distinguishes two computers with the same name. It is never enough to merge two names, because
+//! cloned virtual machines and cheap mainboards share serial numbers.
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{DeviceId, Invalid, MachineId};

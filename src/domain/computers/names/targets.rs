@@ -1,5 +1,5 @@
 //! Reads the names and OUs of a computer that policy patterns are compared with, leaving out whatever a device could
-//! influence. `access::approvals::targets` adds the reported names and the users.
+//! influence. `need::targets` adds the reported names and the users.
 
 use strongroom_values::ids::{MachineId, real_domain};
 

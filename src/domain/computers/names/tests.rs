@@ -1,6 +1,7 @@
 use strongroom_values::ids::Timestamp;
 use strongroom_values::inventory::Description;
 
+use super::*;
 use crate::callers::Operation;
 use crate::computers::MachineRecord;
 use crate::computers::inventory::InventoryRecord;
@@ -8,7 +9,6 @@ use crate::policy::PolicyRecord;
 use crate::state::StateExt as _;
 use crate::state::memory::Memory;
 use crate::testing::identity;
-use super::*;
 
 fn id(text: &str) -> MachineId {
     text.parse().unwrap()

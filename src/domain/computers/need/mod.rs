@@ -22,18 +22,18 @@ use std::collections::BTreeSet;
 
 use strongroom_values::ids::{KeyId, Role, Timestamp};
 
+use super::usage::WaitingTime;
+use super::{Computer, MachineRecord, lookup};
 use crate::approvals;
 use crate::callers::reason::EndCause;
 use crate::keys::past::KeyPast;
 use crate::keys::sources::SecretRecord;
-use crate::keys::{KeyRecord, self};
+use crate::keys::{self, KeyRecord};
 use crate::policy::approval_patterns::ApprovalPatterns;
 use crate::policy::document::Policy;
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
 use crate::ties::assignments::Assignment;
-use super::usage::WaitingTime;
-use super::{Computer, MachineRecord, lookup};
 
 /// The computers that `key` may open: its own, one that is being merged into it, and those with the same secret.
 pub(crate) fn opened_by(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<MachineRecord>, StateError> {

@@ -17,9 +17,8 @@ use crate::import_log::limit::may_change;
 use crate::import_log::{began_at, is_importer};
 use crate::keys::rotation::keys_of;
 use crate::policy::approval_patterns::ApprovalPatterns;
-use crate::policy::patterns::{PatternSet, PatternTargets, self};
+use crate::policy::patterns::{self, PatternSet, PatternTargets};
 use crate::state::StateError;
-use crate::state::keyed::KeyedRow as _;
 use crate::{approvals, policy};
 
 /// A name, domain or OU that an imported row gives to a computer.
@@ -106,7 +105,7 @@ pub(crate) fn new_needs(
         && let Some(machine) = lookup::machine(rows, id)?
     {
         let began = began_at(context)?;
-        for stored in keys_of(rows, &machine)?.iter().filter(|stored| stored.key.escrowed_at < began) {
+        for stored in keys_of(rows, &machine.id)?.iter().filter(|stored| stored.key.escrowed_at < began) {
             if !demands.apply_to(rows, &stored.key)? {
                 let patterns = Vec::from_iter(found.iter().map(String::as_str)).join(", ");
                 return Ok(Some(format!("its keys come to need an approval, by {patterns}")));

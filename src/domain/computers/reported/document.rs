@@ -1,5 +1,5 @@
 //! A report as its device sends it: with the serial number and the state of the TPM, which are stored with
-//! the machine's [names](crate::access::updates::labels) and not with the report. Names and times that scripts print
+//! the machine's [names](crate::computers::names::labels) and not with the report. Names and times that scripts print
 //! in their own way are rewritten here, before the report is read.
 
 use serde_json::{Map, Value};

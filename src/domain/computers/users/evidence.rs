@@ -4,24 +4,23 @@ use strongroom_values::deposit::RowNotes;
 use strongroom_values::ids::{KeyId, Role, Timestamp, UserName};
 use strongroom_values::secrets::SecretKind;
 
+use super::imported::SourceRow;
 use crate::computers::devices::drives::{is_locked, volume_of};
 use crate::computers::edit::AccessEdit;
-use crate::computers::keys::batch;
+use crate::computers::keys::batch::{self, BatchNotes};
 use crate::computers::life::commands;
 use crate::computers::lookup;
 use crate::computers::reported::MachineReport;
 use crate::context::Context;
-use crate::import_log::{log, self};
+use crate::import_log::{self, log};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::UNRECORDED;
 use crate::policy::PreparedUserRules;
 use crate::state::StateError;
-use crate::state::keyed::KeyedRow as _;
 use crate::ties::account::Account;
 use crate::ties::drives::DriveKey;
 use crate::ties::{SIGN_IN_DAYS, SignIn};
-use super::imported::SourceRow;
 
 impl AccessEdit {
     /// The users in the caller's `report` were signed in at the time `at`.
@@ -126,7 +125,7 @@ impl AccessEdit {
         if row.key.is_none() && row.object.is_none() {
             return Ok(Vec::new());
         }
-        context.batch.changed_keys.extend(row.key);
+        context.notes_mut::<BatchNotes>().changed_keys.extend(row.key);
         let mut keys = batch::drive_keys(context, &self.access.machine)?;
         // A new key does not know its import yet, and would count as newer than the earlier rows of its file.
         if let Some(new) =
@@ -159,7 +158,7 @@ pub(crate) fn apply_row(
         commands::note_source(context, edit, notes.is_retired)?;
     }
     let row = SourceRow {
-        import: context.import.unwrap_or(context.command.request),
+        import: import_log::current(context).unwrap_or(context.request),
         overrules: notes.overrules,
         only_proposes: notes.only_proposes,
         users,

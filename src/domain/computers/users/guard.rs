@@ -11,13 +11,14 @@ use crate::computers::need::names::new_needs;
 use crate::computers::row::Computer;
 use crate::context::Context;
 use crate::import_log::limit::{ChangePermit, deed_of};
+use crate::import_log::totals::ImportNotes;
 use crate::keys::KeyRecord;
 use crate::keys::past::KeyPast;
-use crate::policy;
 use crate::policy::approval_patterns::ApprovalPatterns;
 use crate::state::StateError;
 use crate::state::keyed::KeyedRow as _;
 use crate::ties::assignments::{Assignment, Assignments};
+use crate::{import_log, policy};
 
 /// The users of a computer before an imported row is applied.
 pub(crate) struct UsersBefore {
@@ -33,7 +34,7 @@ impl UsersBefore {
     pub fn of(context: &Context<'_>, computer: &Computer) -> Result<Self, StateError> {
         // One import may add the users of a computer row by row. That does not count as changing existing users.
         let is_from_this_import = |assignment: &Assignment| {
-            context.import.is_some_and(|import| assignment.source.has_import(import))
+            import_log::current(context).is_some_and(|import| assignment.source.has_import(import))
                 && context.at.0 < assignment.first.0.saturating_add(DAY_MS)
         };
         let is_on = approvals::is_on(context.state)?;
@@ -107,7 +108,7 @@ impl UsersBefore {
         }
         // An undo writes its own audit records.
         if deed_of(context) == RequestedAction::ImportUsers && users.other.is_empty() {
-            context.imported.changed.push(Listed { machine: machine.clone(), users });
+            context.notes_mut::<ImportNotes>().changed.push(Listed { machine: machine.clone(), users });
         }
         Ok(true)
     }

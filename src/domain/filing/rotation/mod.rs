@@ -2,6 +2,7 @@
 //! describes the whole procedure.
 
 use serde::{Deserialize, Serialize};
+use strongroom_values::digest::Canonical;
 use strongroom_values::ids::{KeyId, MachineId, Timestamp, VolumeId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
@@ -12,17 +13,39 @@ use crate::computers::edit::AccessEdit;
 use crate::computers::keys::owed::earliest_due;
 use crate::computers::names::speaks_for;
 use crate::computers::reported::VolumeReport;
-use crate::computers::{MachineRecord, basics, reported_volumes, self};
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::Reply;
+use crate::computers::{self, MachineRecord, basics, reported_volumes};
+use crate::context::requests::{Remembered, Retry};
+use crate::context::{ApplyError, Context};
+use crate::filing::KeyEvent;
 use crate::keys::rotation::{MachineKeyState, key_of, keys_of};
 use crate::keys::sources::KeySources;
-use crate::keys::{KeyHistory, KeyRecord, self};
+use crate::keys::{self, KeyHistory, KeyRecord};
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
+
+/// A key that a device confirms to use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfirmKey {
+    /// The machine.
+    pub machine: MachineId,
+    /// The key.
+    pub key_id: KeyId,
+}
+
+/// A key that is in use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyConfirmed {
+    /// Its id.
+    pub key_id: KeyId,
+    /// Active, or disclosed if somebody saw the key before it was confirmed. Then the device must replace it.
+    pub state: KeyState,
+    /// The keys that this command retired, in the order of their ids.
+    pub replaced: Vec<KeyId>,
+    /// Since when the machine still owes a rotation, for this volume or another one.
+    pub rotation_owed_since: Option<Timestamp>,
+}
 
 /// Confirms a key. A repeated confirmation changes nothing and is not audited, since no older key is left to retire.
-pub(crate) fn apply(context: &mut Context<'_>, confirm: &ConfirmKey) -> Result<Reply, ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, confirm: &ConfirmKey) -> Result<KeyConfirmed, ApplyError> {
     if !speaks_for(context.state, context.by(), Operation::Escrow, &confirm.machine)? {
         let why = format!(
             "{} may not confirm keys of computer {}. An agent can act only for the computer that it is \
@@ -32,8 +55,10 @@ pub(crate) fn apply(context: &mut Context<'_>, confirm: &ConfirmKey) -> Result<R
         );
         return Err(Refusal::Denied(why).into());
     }
-    if let Some(reply) = requests::answered(context)? {
-        return Ok(reply);
+    let content = |digest: Canonical| digest.number(12).text(confirm.machine.as_str()).uuid(confirm.key_id.0);
+    let retry = Retry::new(context.request, context.by(), content);
+    if let Some(confirmed) = retry.answered(context.state)? {
+        return Ok(confirmed);
     }
     if keys::key(context.state, confirm.key_id)?
         .is_none_or(|key| key.machine != confirm.machine || key.state.is_disputed_or_withdrawn())
@@ -46,14 +71,15 @@ pub(crate) fn apply(context: &mut Context<'_>, confirm: &ConfirmKey) -> Result<R
     }
     let (confirmed, machine) =
         (key_of(context.state, confirm.key_id)?, context.state.required(&confirm.machine.row_key())?);
-    confirm_key(context, confirmed, machine)
+    confirm_key(context, confirmed, machine, &retry)
 }
 
 fn confirm_key(
     context: &mut Context<'_>,
     mut confirmed: MachineKeyState,
     machine: MachineRecord,
-) -> Result<Reply, ApplyError> {
+    retry: &Retry,
+) -> Result<KeyConfirmed, ApplyError> {
     let mut edit = AccessEdit::of(context, &machine.id, Some(&machine))?;
     let is_of_clone = is_of_clone(&mut edit, &confirmed, context.at);
     if let Some(newer) = confirmed.history.replaced_by.filter(|_| !is_of_clone) {
@@ -84,7 +110,7 @@ fn confirm_key(
             || (key.state == KeyState::Active && keys_on_clones.contains(&key.id))
     };
     let is_retirable = |key: &KeyRecord| may_confirm && may_retire(Some(&edit), key) && !must_stay(key);
-    let mut keys = keys_of(context.state, &machine)?;
+    let mut keys = keys_of(context.state, &machine.id)?;
     let replaced = replaced_keys(&confirmed, (&machine, &keys), volume, is_retirable);
     retire(context, &mut keys, &replaced, confirmed.key.id);
     for old in &replaced {
@@ -98,7 +124,10 @@ fn confirm_key(
     let is_new = was_unconfirmed || !replaced.is_empty();
     let reply = finish_confirmation(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
     edit.finish(context)?;
-    if is_new { requests::remember(context, reply) } else { Ok(reply) }
+    if is_new {
+        retry.remember(context, Remembered::of(&reply))?;
+    }
+    Ok(reply)
 }
 
 /// Whether the caller confirms a key whose secret it still has to send. The Linux agent stores no secrets, so there
@@ -124,19 +153,14 @@ fn finish_confirmation(
     (mut machine, keys): (MachineRecord, &[MachineKeyState]),
     replaced: Vec<KeyId>,
     is_new: bool,
-) -> Result<Reply, StateError> {
+) -> Result<KeyConfirmed, StateError> {
     if is_new {
         audit_confirmation(context, (&mut machine, keys), confirmed.id, replaced.clone());
     }
     let rotation_owed_since = machine.rotation_owed_since;
     let last_report = computers::last_report(context.state, &machine.id)?;
     basics::note_contact(context, Some(machine), &confirmed.machine, last_report)?;
-    Ok(Reply::KeyConfirmed(KeyConfirmed {
-        key_id: confirmed.id,
-        state: confirmed.state,
-        replaced,
-        rotation_owed_since,
-    }))
+    Ok(KeyConfirmed { key_id: confirmed.id, state: confirmed.state, replaced, rotation_owed_since })
 }
 
 /// Notes the reuse if the device confirms a key that was once replaced, and returns whether another replaced key was
@@ -170,7 +194,7 @@ fn audit_confirmation(
     let rotation_owed_since = earliest_due(machine, keys);
     machine.rotation_owed_since = rotation_owed_since;
     let id = machine.id.clone();
-    context.audit(AuditEvent::KeyConfirmed { key_id, machine: id, replaced, rotation_owed_since });
+    context.audit(KeyEvent::KeyConfirmed { key_id, machine: id, replaced, rotation_owed_since });
     context.state.put(machine);
 }
 
@@ -206,7 +230,7 @@ pub(crate) fn retire_by_report(
     edit: Option<&AccessEdit>,
 ) -> Result<MachineRecord, StateError> {
     if let Some(ObsoleteKeys { keys: gone, successor }) = edit.and_then(|edit| edit.history.as_ref()) {
-        let mut keys = keys_of(context.state, &machine)?;
+        let mut keys = keys_of(context.state, &machine.id)?;
         retire(context, &mut keys, gone, *successor);
         audit_confirmation(context, (&mut machine, &keys), *successor, gone.clone());
     }
@@ -228,7 +252,7 @@ fn settle_by_volumes(
     if volumes.iter().all(|volume| volume.recovery_keys.as_ref().is_none_or(Vec::is_empty)) {
         return Ok(machine);
     }
-    let mut keys = keys_of(context.state, &machine)?;
+    let mut keys = keys_of(context.state, &machine.id)?;
     let all_listed = volumes.iter().all(|volume| volume.recovery_keys.is_some());
     let is_gone = |key: &KeyRecord| {
         key.state != KeyState::Pending
@@ -298,26 +322,4 @@ fn retire(context: &mut Context<'_>, keys: &mut [MachineKeyState], replaced: &[K
         context.state.put(history);
         context.state.put(key);
     }
-}
-
-/// A key that a device confirms to use.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ConfirmKey {
-    /// The machine.
-    pub machine: MachineId,
-    /// The key.
-    pub key_id: KeyId,
-}
-
-/// A key that is in use.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyConfirmed {
-    /// Its id.
-    pub key_id: KeyId,
-    /// Active, or disclosed if somebody saw the key before it was confirmed. Then the device must replace it.
-    pub state: KeyState,
-    /// The keys that this command retired, in the order of their ids.
-    pub replaced: Vec<KeyId>,
-    /// Since when the machine still owes a rotation, for this volume or another one.
-    pub rotation_owed_since: Option<Timestamp>,
 }

@@ -1,4 +1,4 @@
-//! Decides what a row with a source ID changes. `apply::machines::sources` carries the change out.
+//! Decides what a row with a source ID changes. `commands` carries the change out.
 
 use strongroom_values::ids::{MachineId, RequestId};
 

@@ -14,7 +14,6 @@ use crate::computers::row::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
 use crate::computers::usage::Usage;
 use crate::computers::{self, MACHINES_PER_ENTRY_MAX, access_of, source_ids_of, stated_ids_of};
 use crate::context::{ApplyError, Context, check_count};
-use crate::dispatch::Reply;
 use crate::filing::refile::{self, REFILED_PER_ENTRY_MAX};
 use crate::import_log::limit::ChangePermit;
 use crate::import_log::{self, is_importer};
@@ -25,13 +24,13 @@ use crate::keys::sources::{CLAIMS_MAX, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::naming::{labels, merge};
 use crate::state::keyed::KeyedRow as _;
-use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
+use crate::state::{Row as _, StateError, StateExt as _};
 
 pub(crate) fn apply(
     context: &mut Context<'_>,
     links: &[SourceLink],
     facts: &[DeviceFact],
-) -> Result<Reply, ApplyError> {
+) -> Result<(), ApplyError> {
     if !is_importer(context) {
         return Err(roles::role_refusal(context.by().role, "import keys and machines").into());
     }
@@ -44,14 +43,14 @@ pub(crate) fn apply(
     import_log::begin(context)?;
     // Store the facts first, so that they move along if a link renames or merges their computer.
     for fact @ DeviceFact(machine, listing) in facts {
-        if fact.is_news(context.state, context.command.request)? {
+        if fact.is_news(context.state, context.request)? {
             let listings = access_of(context, machine)?
-                .listings_with(context.state, Stated::by(context.command.request, listing.clone()))?;
+                .listings_with(context.state, Stated::by(context.request, listing.clone()))?;
             edit_id(context, machine, |access| access.usage.listings = listings)?;
         }
     }
     refile::for_each(&uncontested(context, links)?, |link| store(context, link))?;
-    Ok(Reply::AccessChanged)
+    Ok(())
 }
 
 /// Filters out links that give one GUID to two computers, which would take the GUID's keys from each other endlessly.
@@ -75,8 +74,8 @@ fn uncontested<'l>(
 
 /// Applies the [`LinkChange`] that `link` causes, if any.
 fn store(context: &mut Context<'_>, link: &SourceLink) -> Result<(), ApplyError> {
-    let Some(change) = link.change(context.state, context.import)? else { return Ok(()) };
-    let (id, import) = (link.label.place(context.state)?.id(), context.import);
+    let Some(change) = link.change(context.state, import_log::current(context))? else { return Ok(()) };
+    let (id, import) = (link.label.place(context.state)?.id(), import_log::current(context));
     if computers::machine(context.state, &id)?.is_none() && !matches!(change, LinkChange::Rename(_)) {
         labels::store(context, &link.label)?;
     }
@@ -204,7 +203,7 @@ fn detach_id(
     description: String,
 ) -> Result<Detached, ApplyError> {
     let (access, mut keys) = (access_of(context, machine)?, Vec::new());
-    for stored in keys_of(context.state, &context.state.required(&machine.row_key())?)? {
+    for stored in keys_of(context.state, machine)? {
         let key = stored.key;
         if !KeyPast::of(context.state, key.id)?
             .joined

@@ -1,4 +1,7 @@
 //! Compares the Entra devices that imports have listed under one computer's name: which is the newest.
+//!
+//! A device is one of the computer's *own* devices if its row was matched to the computer ([`Link::Own`] or stronger).
+//! A *rival* is another device that may have taken over the name. Users appear as hashes of their names.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

@@ -38,11 +38,10 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 
 pub(crate) use self::change::LinkChange;
+use crate::computers;
 use crate::computers::names::labels::MachineLabel;
 use crate::computers::names::{NamedMachine, machines_of_host, resolve};
-use crate::computers;
-use crate::keys::{KeyRecord, self};
-use crate::state::keyed::KeyedRow as _;
+use crate::keys::{self, KeyRecord};
 use crate::state::{Rows, StateError};
 
 /// An imported row that has its source's ID for the computer.

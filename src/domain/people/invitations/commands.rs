@@ -6,7 +6,7 @@ use strongroom_values::order::Order as _;
 use strongroom_values::refusal::Refusal;
 use strongroom_values::tally::HOUR_MS;
 
-use super::redeem::redeem;
+use super::redeem::{self, redeem};
 use super::revoke::{revoke_node, revoke_person};
 use super::{
     INVITATION_HOURS_MAX, INVITATIONS_MAX, InvitationAction, InvitationRecord, NODES_PER_INVITATION_MAX,
@@ -16,23 +16,27 @@ use crate::callers::Operation;
 use crate::callers::invitee::{Invitee, Seat};
 use crate::callers::scope::SCOPED_ROLES;
 use crate::cluster::keyring::{check_follows, check_keyring};
-use crate::cluster::{self, ClusterRecord, NODES_MAX};
+use crate::cluster::{self, ClusterEvent, ClusterRecord, NODES_MAX};
 use crate::context::{ApplyError, Context};
-use crate::dispatch::Reply;
+use crate::people::PersonEvent;
 use crate::people::setup::profiles_of_setup;
 use crate::policy;
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{Row as _, RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 
-pub(crate) fn apply(context: &mut Context<'_>, action: &InvitationAction) -> Result<Reply, ApplyError> {
+/// `has_requests` says that a person who is to be revoked has requests that another topic keeps.
+pub(crate) fn apply(
+    context: &mut Context<'_>,
+    action: &InvitationAction,
+    has_requests: bool,
+) -> Result<(), ApplyError> {
     match action {
         InvitationAction::AdoptAuthority(keyring) => {
             calling_node(context)?;
             check_keyring(keyring)?;
             check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
             context.state.put(keyring);
-            context.audit(AuditEvent::AuthorityAdopted);
+            context.audit(ClusterEvent::AuthorityAdopted);
         }
         InvitationAction::Invite { id, invitee, hours } => invite(context, *id, invitee, *hours)?,
         InvitationAction::Approve { id } => approve(context, *id)?,
@@ -47,7 +51,7 @@ pub(crate) fn apply(context: &mut Context<'_>, action: &InvitationAction) -> Res
         InvitationAction::Redeem { id, public_key, peer_address } => {
             redeem(context, find_invitation(context, *id)?, public_key, peer_address)?;
         }
-        InvitationAction::RevokePerson { name } => revoke_person(context, name)?,
+        InvitationAction::RevokePerson { name } => revoke_person(context, name, has_requests)?,
         InvitationAction::RevokeNode { id } => revoke_node(context, *id)?,
         InvitationAction::RegisterNode { public_key } => {
             let caller = calling_node(context)?;
@@ -64,7 +68,7 @@ pub(crate) fn apply(context: &mut Context<'_>, action: &InvitationAction) -> Res
             }
         }
     }
-    Ok(Reply::EnrolmentChanged)
+    Ok(())
 }
 
 fn invite(context: &mut Context<'_>, id: RequestId, invitee: &Invitee, hours: u32) -> Result<(), ApplyError> {
@@ -97,7 +101,7 @@ fn invite(context: &mut Context<'_>, id: RequestId, invitee: &Invitee, hours: u3
         approved_by: None,
         is_revoked: false,
     });
-    context.audit(AuditEvent::Invited { invitation: id, invitee: invitee.clone(), expires_at });
+    context.audit(PersonEvent::Invited { invitation: id, invitee: invitee.clone(), expires_at });
     Ok(())
 }
 
@@ -123,7 +127,7 @@ fn check_invitee(context: &Context<'_>, invitee: &Invitee) -> Result<(), ApplyEr
         }
         Invitee::Nodes { count, seat: Seat::Replaces(old) } => {
             check_range("nodes", *count, 1)?;
-            if cluster::node(context.state, *old)?.is_none() || cluster::has_departed(context.state, *old)? {
+            if !cluster::is_member(context.state, *old)? {
                 return Err(Refusal::NotFound(format!(
                     "node {old} is not a member of the cluster. `strongroom member list` shows the members"
                 ))
@@ -163,7 +167,7 @@ fn approve(context: &mut Context<'_>, id: RequestId) -> Result<(), ApplyError> {
         "you cannot approve an invitation that you created or that is for you. Ask another officer";
     context.check_role_or_member(Operation::ManageAccess, "approve invitations")?;
     let (invitation, by) = (find_invitation(context, id)?, context.by());
-    context.check_second(&invitation.created_by, SELF_APPROVAL)?;
+    context.check_second(&invitation.created_by.person(), SELF_APPROVAL)?;
     if by.role != Role::Node && invitation.invitee.is_person(&by.name) {
         return Err(Refusal::Denied(SELF_APPROVAL.to_owned()).into());
     }
@@ -175,7 +179,8 @@ fn approve(context: &mut Context<'_>, id: RequestId) -> Result<(), ApplyError> {
     }
     if invitation.approved_by.is_none() {
         check_open(context, &invitation)?;
-        context.audit(AuditEvent::InvitationApproved { invitation: id, invitee: invitation.invitee.clone() });
+        context
+            .audit(PersonEvent::InvitationApproved { invitation: id, invitee: invitation.invitee.clone() });
         context.state.put(&InvitationRecord { approved_by: Some(by.clone()), ..invitation });
     }
     Ok(())
@@ -195,8 +200,9 @@ pub(crate) fn withdraw(context: &mut Context<'_>, invitation: InvitationRecord) 
         }
     }
     if has_changed {
-        context.audit(AuditEvent::InvitationWithdrawn { invitation: invitation.id });
+        context.audit(PersonEvent::InvitationWithdrawn { invitation: invitation.id });
         context.state.put(&InvitationRecord { is_revoked: true, ..invitation });
+        redeem::end_void_requests(context)?;
     }
     Ok(has_changed)
 }
@@ -204,15 +210,11 @@ pub(crate) fn withdraw(context: &mut Context<'_>, invitation: InvitationRecord) 
 /// The key record of the node that sent the command. Refuses a caller that is not a member of the cluster.
 fn calling_node(context: &Context<'_>) -> Result<NodeKeyRecord, ApplyError> {
     match context.by().node_id() {
-        Some(id)
-            if cluster::node(context.state, id)?.is_some() && !cluster::has_departed(context.state, id)? =>
-        {
-            Ok(context.state.row(&number_key(id))?.unwrap_or(NodeKeyRecord {
-                id,
-                public_key: None,
-                joining: None,
-            }))
-        }
+        Some(id) if context.is_member => Ok(context.state.row(&number_key(id))?.unwrap_or(NodeKeyRecord {
+            id,
+            public_key: None,
+            joining: None,
+        })),
         _ => Err(Refusal::Denied(
             "only a node of the cluster may do this. Run the command on a node that is a member".to_owned(),
         )

@@ -5,7 +5,7 @@
 //! anybody.
 
 pub(crate) mod commands;
-mod redeem;
+pub(crate) mod redeem;
 pub(crate) mod revoke;
 
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,8 @@ use strongroom_values::tally::DAY_MS;
 
 use crate::callers::invitee::{Invitee, Seat};
 use crate::callers::scope::Scope;
-use crate::cluster::{self, ClusterRecord, KeyringRecord};
+use crate::cluster::{self, ClusterRecord};
+use crate::keys::KeyringRecord;
 use crate::state::rows::{ONLY_ROW, number_key, row};
 use crate::state::{Rows, RowsExt as _, StateError};
 use crate::{approvals, policy};
@@ -148,6 +149,19 @@ pub struct KnownAuthority {
 }
 
 impl InvitationRecord {
+    /// When the invitation `id` expires, unless it has ended by the time `at`.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn open_until(
+        rows: &dyn Rows,
+        id: RequestId,
+        at: Timestamp,
+    ) -> Result<Option<Timestamp>, StateError> {
+        let Some(invitation) = rows.row::<Self>(&id.row_key())? else { return Ok(None) };
+        Ok(invitation.end(rows, at)?.is_none().then_some(invitation.expires_at))
+    }
+
     /// Why the invitation has ended by the time `at`; `None` if it is still open.
     ///
     /// # Errors
@@ -202,6 +216,11 @@ impl InvitationRecord {
 }
 
 impl NodeKeyRecord {
+    /// Whether the node `id` has a [valid key](Self::valid_key).
+    pub(crate) fn is_valid(rows: &dyn Rows, id: NodeId, at: Timestamp) -> Result<bool, StateError> {
+        rows.row::<Self>(&number_key(id))?.map_or(Ok(false), |node| Ok(node.valid_key(rows, at)?.is_some()))
+    }
+
     /// The key that identifies this node at the time `at`. `None` if it was revoked, or if the node has not joined and
     /// no longer may.
     ///

@@ -1,20 +1,22 @@
 //! Exchanges the token of an invitation for a profile, or for a node's place in the cluster.
 
+use strongroom_rows::StateError;
 use strongroom_values::certificates::PublicKeyHash;
 use strongroom_values::ids::{DeviceId, Invalid, NodeId, Role, Timestamp, person_of};
 use strongroom_values::refusal::Refusal;
 
-use crate::approvals::consent::{ControlledAction, self};
-use crate::approvals::{RequestedAction, endings};
-use crate::callers::invitee::{Invitee, Seat};
-use crate::cluster::members::{NODE_ADDRESS_MAX_BYTES, check_text};
-use crate::cluster::{NODES_MAX, self};
-use crate::context::{ApplyError, Context};
-use crate::people::leavers::blocks_staff;
-use crate::state::{RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
 use super::commands::{check_open, conflict};
 use super::{InvitationRecord, JOINING_MAX_MS, Joining, NodeKeyRecord, PROFILES_MAX, ProfileRecord};
+use crate::approvals::consent::{self, ControlledAction};
+use crate::approvals::{Request, RequestedAction, endings};
+use crate::callers::invitee::{Invitee, Seat};
+use crate::cluster::members::{NODE_ADDRESS_MAX_BYTES, check_text};
+use crate::cluster::{self, NODES_MAX};
+use crate::context::{ApplyError, Context};
+use crate::people::PersonEvent;
+use crate::people::leavers::blocks_staff;
+use crate::people::setup::profiles_of_setup;
+use crate::state::{RowsExt as _, StateExt as _};
 
 pub(super) fn redeem(
     context: &mut Context<'_>,
@@ -72,9 +74,9 @@ pub(super) fn redeem(
         }
     };
     let (invitee, invited_by) = (invitation.invitee.clone(), invitation.created_by.clone());
-    context.audit(AuditEvent::InvitationUsed { invitation: id, invitee, invited_by, node });
+    context.audit(PersonEvent::InvitationUsed { invitation: id, invitee, invited_by, node });
     context.state.put(&InvitationRecord { used: invitation.used + 1, ..invitation });
-    Ok(())
+    Ok(end_void_requests(context)?)
 }
 
 /// Assigns an id to a joining node, and returns the id. `None` if the node has already redeemed this invitation or is a
@@ -168,7 +170,9 @@ fn check_usable(
             public_key: *public_key,
             peer_address,
         };
-        let action = ControlledAction::of_inviter(context, deed, &invitation.created_by)?;
+        let (inviter, setup_profiles) = (&invitation.created_by, profiles_of_setup(context.state)?);
+        let needs_root = setup_profiles.iter().any(|profile| profile.name == inviter.name);
+        let action = ControlledAction::of_inviter(deed, (inviter.clone(), needs_root), invitation.expires_at);
         return Ok(consent::find_or_request_approval(context, action)?.use_up(context)?);
     }
     if invitation.waits_for_approval(context.state)? {
@@ -177,6 +181,18 @@ fn check_usable(
             "the invitation requires approval. Ask an officer to run `strongroom access approve {id}`"
         );
         return Err(Refusal::Denied(why).into());
+    }
+    Ok(())
+}
+
+/// Ends the requests for admission whose invitation has ended.
+pub(crate) fn end_void_requests(context: &mut Context<'_>) -> Result<(), StateError> {
+    for request in Request::queue(context.state, context.at)? {
+        if let RequestedAction::Admit { invitation, .. } = request.deed
+            && InvitationRecord::open_until(context.state, invitation, context.at)?.is_none()
+        {
+            endings::end_requests(context, |other| other.id == request.id)?;
+        }
     }
     Ok(())
 }

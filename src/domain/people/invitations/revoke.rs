@@ -3,17 +3,17 @@
 use strongroom_values::ids::{DeviceId, Identity, NodeId, Role, UserName, person_of};
 use strongroom_values::refusal::Refusal;
 
-use crate::approvals::{endings, self};
+use super::commands::{conflict, withdraw};
+use super::{INVITATIONS_MAX, InvitationRecord, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord};
+use crate::approvals::{self, endings};
 use crate::callers::Operation;
 use crate::callers::invitee::is_meant;
 use crate::cluster;
 use crate::context::{ApplyError, Context};
+use crate::people::PersonEvent;
 use crate::people::setup::profiles_of_setup;
 use crate::state::rows::number_key;
 use crate::state::{Row as _, Rows, RowsExt as _, StateExt as _};
-use crate::trail::AuditEvent;
-use super::commands::{conflict, withdraw};
-use super::{INVITATIONS_MAX, InvitationRecord, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord};
 
 /// Refuses a command from a revoked profile. The node that accepted the command may not have applied the revocation
 /// yet.
@@ -28,16 +28,21 @@ pub(crate) fn check_profile(state: &dyn Rows, id: DeviceId, by: &Identity) -> Re
     }
 }
 
-pub(super) fn revoke_person(context: &mut Context<'_>, name: &str) -> Result<(), ApplyError> {
+pub(super) fn revoke_person(
+    context: &mut Context<'_>,
+    name: &str,
+    has_requests: bool,
+) -> Result<(), ApplyError> {
     context.check_role(Operation::ManageAccess, "revoke access")?;
     let has_token = |invitation: &InvitationRecord| is_token_of(invitation, name);
     // This also covers a person who has no profile and signs in another way.
-    let had_consents = !name.contains('/') && endings::end_consents_of(context, &person_of(name))?;
+    let had_consents =
+        !name.contains('/') && (endings::end_consents_of(context, &person_of(name))? || has_requests);
     if end_access(context, &name.to_lowercase(), &|profile| is_meant(&profile.name, name), &has_token)? {
         return Ok(());
     }
     if had_consents {
-        context.audit(AuditEvent::AccessRevoked { name: name.to_lowercase(), profiles: 0 });
+        context.audit(PersonEvent::AccessRevoked { name: name.to_lowercase(), profiles: 0 });
         return Ok(());
     }
     let why = "nobody with that name was invited. Check the name with `strongroom access list`. If the person's \
@@ -111,7 +116,7 @@ pub(crate) fn end_access(
         was_invited = true;
     }
     if profiles > 0 || has_withdrawn {
-        context.audit(AuditEvent::AccessRevoked { name: name.to_owned(), profiles });
+        context.audit(PersonEvent::AccessRevoked { name: name.to_owned(), profiles });
     }
     Ok(profiles > 0 || was_invited)
 }
@@ -127,7 +132,7 @@ pub(super) fn revoke_node(context: &mut Context<'_>, id: NodeId) -> Result<(), A
         );
         return Err(Refusal::NotFound(why).into());
     };
-    if cluster::node(context.state, id)?.is_some() && !cluster::has_departed(context.state, id)? {
+    if cluster::is_member(context.state, id)? {
         return Err(conflict(format!(
             "node {id} is still a member of the cluster. Run `strongroom member remove {id}` first"
         )));
@@ -138,7 +143,7 @@ pub(super) fn revoke_node(context: &mut Context<'_>, id: NodeId) -> Result<(), A
     if node.public_key.is_some() {
         context.state.put(&NodeKeyRecord { id, public_key: None, joining: None });
         if context.heads.audit.sequence == sequence_before {
-            context.audit(AuditEvent::AccessRevoked { name, profiles: 0 });
+            context.audit(PersonEvent::AccessRevoked { name, profiles: 0 });
         }
     }
     Ok(())

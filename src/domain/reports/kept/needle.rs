@@ -3,32 +3,9 @@
 use strongroom_values::typed::letters;
 use unicode_normalization::UnicodeNormalization as _;
 
-use crate::search::term::PART_MIN_BYTES;
-
-/// The letters and digits of `text`, without case, accents and width.
-pub fn fold(text: &str) -> String {
-    if text.is_ascii() {
-        return letters(text);
-    }
-    let mut folded = String::new();
-    for letter in letters(&text.nfkd().collect::<String>()).chars() {
-        // Unicode does not split these into a letter and an accent.
-        match letter {
-            'ß' => folded.push_str("ss"),
-            'æ' => folded.push_str("ae"),
-            'œ' => folded.push_str("oe"),
-            'ø' => folded.push('o'),
-            'ł' => folded.push('l'),
-            'đ' => folded.push('d'),
-            'ı' => folded.push('i'),
-            'ς' => folded.push('σ'),
-            // A Japanese keyboard writes this for a hyphen.
-            'ー' => {}
-            letter => folded.push(letter),
-        }
-    }
-    folded
-}
+/// Shortest part that is found inside a name, in bytes: three Latin letters, or one Japanese character. A shorter one would
+/// be in most names, so it finds only the machines whose names begin with it.
+pub const PART_MIN_BYTES: usize = 3;
 
 /// The names in which a needle is searched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,4 +45,29 @@ impl Needle {
     pub(crate) fn is_prefix(&self) -> bool {
         !self.is_whole && self.text.len() < PART_MIN_BYTES
     }
+}
+
+/// The letters and digits of `text`, without case, accents and width.
+pub fn fold(text: &str) -> String {
+    if text.is_ascii() {
+        return letters(text);
+    }
+    let mut folded = String::new();
+    for letter in letters(&text.nfkd().collect::<String>()).chars() {
+        // Unicode does not split these into a letter and an accent.
+        match letter {
+            'ß' => folded.push_str("ss"),
+            'æ' => folded.push_str("ae"),
+            'œ' => folded.push_str("oe"),
+            'ø' => folded.push('o'),
+            'ł' => folded.push('l'),
+            'đ' => folded.push('d'),
+            'ı' => folded.push('i'),
+            'ς' => folded.push('σ'),
+            // A Japanese keyboard writes this for a hyphen.
+            'ー' => {}
+            letter => folded.push(letter),
+        }
+    }
+    folded
 }

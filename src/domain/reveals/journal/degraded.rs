@@ -15,7 +15,7 @@ use crate::callers::source::Source;
 use crate::denials::{self, limit_denials};
 use crate::people::setup;
 use crate::policy::document::{Policy, WithoutQuorum};
-use crate::reveals::approval::DecideApproval;
+use crate::reveals::approver::DecideApproval;
 use crate::reveals::briefing::cannot_confirm;
 use crate::reveals::decide::{
     self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, approval_matches,

@@ -18,38 +18,30 @@ use strongroom_values::ids::{ClusterName, Invalid, JournalPlace};
 
 use super::{DegradedReveal, JournalEntry, JournalEvent, REFUSAL_MAX_BYTES, ReconciledEntry, lookup};
 use crate::approvals::reveal::Approval;
-use crate::audit::AuditRecord;
+use crate::audit::Record;
 use crate::callers::Operation;
 use crate::callers::source::check_source;
 use crate::compliance::upload::agents;
-use crate::context::{ApplyError, Context, requests};
-use crate::dispatch::{Action, Command, Reply};
+use crate::context::requests::Retry;
+use crate::context::{ApplyError, Context};
 use crate::filing::copies;
 use crate::keys::sources::KeySources;
 use crate::policy::reason;
 use crate::reveals::decide::{REPEAT_MAX_MS, RepeatLimit};
 use crate::reveals::many::commands;
-use crate::reveals::{Reveal, Revealed, approval, record};
+use crate::reveals::record::{self, EarlierReveal};
+use crate::reveals::{Reveal, RevealEvent, Revealed, approval};
 use crate::state::rows::number_key;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 use crate::{cluster, keys};
 
-pub(crate) fn apply(context: &mut Context<'_>, entry: &JournalEntry) -> Result<Reply, ApplyError> {
-    check_role_and_record(context, entry, true)
-}
-
-/// As [`apply`], for an entry from a cluster that this one has replaced. Its node ids may now belong to current
-/// members.
-pub(crate) fn inherit(context: &mut Context<'_>, entry: &JournalEntry) -> Result<Reply, ApplyError> {
-    check_role_and_record(context, entry, false)
-}
-
-fn check_role_and_record(
+/// Records an entry of a journal, which is of this cluster or of one that it has replaced. Returns the sequence of its
+/// audit record: `None` for a denial if the same request was committed and denied as well.
+pub(crate) fn apply(
     context: &mut Context<'_>,
     entry: &JournalEntry,
     is_of_this_cluster: bool,
-) -> Result<Reply, ApplyError> {
+) -> Result<Option<u64>, ApplyError> {
     context.check_role(Operation::Reconcile, "reconcile journals")?;
     record_once(context, entry, is_of_this_cluster)
 }
@@ -59,27 +51,27 @@ pub(crate) fn record_once(
     context: &mut Context<'_>,
     entry: &JournalEntry,
     is_of_this_cluster: bool,
-) -> Result<Reply, ApplyError> {
+) -> Result<Option<u64>, ApplyError> {
     check(entry, &context.by().cluster)?;
     if let Some(reconciled) = lookup::reconciled(context.state, entry)? {
-        return Ok(Reply::Reconciled { audit_sequence: reconciled.audit_sequence });
+        return Ok(reconciled.audit_sequence);
     }
     let place = entry.place;
     let audit_sequence = match &entry.what {
         JournalEvent::Reveal(reveal) => apply_reveal(context, place, reveal, is_of_this_cluster)?,
         JournalEvent::ApprovalAsked(ask) => {
-            Some(context.audit(AuditEvent::ApprovalAskReconciled { place, ask: Box::new(ask.clone()) }))
+            Some(context.audit(RevealEvent::ApprovalAskReconciled { place, ask: Box::new(ask.clone()) }))
         }
         JournalEvent::ApprovalDecided(decision) => {
             if decision.grants_many() {
                 commands::note_grant(context, decision.approval, &decision.by)?;
             }
             let decision = Box::new(decision.clone());
-            Some(context.audit(AuditEvent::ApprovalDecisionReconciled { place, decision }))
+            Some(context.audit(RevealEvent::ApprovalDecisionReconciled { place, decision }))
         }
     };
     context.state.put(&ReconciledEntry { place, hash: entry.hash(), audit_sequence });
-    Ok(Reply::Reconciled { audit_sequence })
+    Ok(audit_sequence)
 }
 
 /// Records a reveal, and returns the sequence number of its audit record; `None` if it was denied, and the same request
@@ -90,40 +82,41 @@ fn apply_reveal(
     reveal: &DegradedReveal,
     is_of_this_cluster: bool,
 ) -> Result<Option<u64>, StateError> {
-    // The command that would have been committed, had there been a quorum.
-    let DegradedReveal { request, at, by, source, key_id, user, reason, .. } = reveal.clone();
-    let action = Action::Reveal(Reveal { key_id, user, reason });
-    let command = Command { request, at, by, source: source.parsed(), action };
-    let remembered = match requests::remembered(context, &command)? {
-        Some(Reply::Repeatable(shown, limit)) => {
+    // The request that would have been committed, had there been a quorum.
+    let DegradedReveal { request, at, by, key_id, user, reason, .. } = reveal.clone();
+    let retry = Reveal { key_id, user, reason }.retry(request, &by);
+    let remembered = match retry.outcome(context.state)? {
+        Some(Ok(earlier @ EarlierReveal::Shown { limit, .. })) => {
             // The journalled or the committed reveal may have come first. If they are too far apart, they count as two.
             // The node's clock may be ahead, but the key was shown before this command.
             let at = at.min(context.at);
             let is_same = limit.covers(at, reveal.knowledge.policy_version)
                 && limit.shown_at.0 <= at.0.saturating_add(REPEAT_MAX_MS);
-            is_same.then_some(Reply::Revealed(shown))
+            is_same.then_some(Ok(earlier))
         }
         other => other,
     };
     // A reveal of a replaced cluster can arrive twice: from one node's journal, and from another node's audit trail.
-    if let Some(Reply::Reconciled { audit_sequence: Some(sequence) }) = remembered
+    if let Some(Ok(EarlierReveal::Audited(Some(sequence)))) = remembered
         && !is_of_this_cluster
-        && let Some(AuditRecord { event, .. }) = context.state.row::<AuditRecord>(&number_key(sequence))?
-        && let AuditEvent::RevealReconciled { reveal: recorded, .. } = event
+        && let Some(Record { event, .. }) = context.state.row(&number_key(sequence))?
+        && let RevealEvent::RevealReconciled { reveal: recorded, .. } = event
         && *recorded == *reveal
     {
         return Ok(Some(sequence));
     }
     let audit_sequence = match remembered {
-        Some(Reply::Refused(_)) if !reveal.was_shown() => return Ok(None),
-        Some(Reply::Revealed(shown)) if reveal.was_shown() => context.audit(AuditEvent::RevealRepeated {
-            place,
-            key_id,
-            node: reveal.source.node,
-            at,
-            audit_sequence: shown.audit_sequence,
-        }),
-        _ => record_reveal(context, place, reveal, &command, is_of_this_cluster)?,
+        Some(Err(_)) if !reveal.was_shown() => return Ok(None),
+        Some(Ok(EarlierReveal::Shown { shown, .. })) if reveal.was_shown() => {
+            context.audit(RevealEvent::RevealRepeated {
+                place,
+                key_id,
+                node: reveal.source.node,
+                at,
+                audit_sequence: shown.audit_sequence,
+            })
+        }
+        _ => record_reveal(context, place, reveal, &retry, is_of_this_cluster)?,
     };
     if reveal.was_shown() && !reveal.is_one_of_many() {
         approval::note_degraded_use(context, reveal, audit_sequence)?;
@@ -135,7 +128,7 @@ fn record_reveal(
     context: &mut Context<'_>,
     place: JournalPlace,
     reveal: &DegradedReveal,
-    command: &Command,
+    retry: &Retry,
     is_of_this_cluster: bool,
 ) -> Result<u64, StateError> {
     let limit = reveal.repeat_limit(context.state, None)?;
@@ -151,8 +144,8 @@ fn record_reveal(
         }
     }
     let audit_sequence =
-        context.audit(AuditEvent::RevealReconciled { place, reveal: Box::new(reveal.clone()) });
-    let mut reply = Reply::Reconciled { audit_sequence: Some(audit_sequence) };
+        context.audit(RevealEvent::RevealReconciled { place, reveal: Box::new(reveal.clone()) });
+    let mut earlier = EarlierReveal::Audited(Some(audit_sequence));
     if reveal.was_shown() {
         // The node's clock may be ahead, but the key was shown before this command.
         let shown_at = reveal.at.min(context.at);
@@ -180,12 +173,13 @@ fn record_reveal(
         {
             let (key_id, at, position) = (reveal.key_id, context.at, context.position);
             let limit = RepeatLimit { shown_at, ..limit };
-            reply = Reply::Repeatable(Revealed { key_id, audit_sequence, at, position }, limit);
+            let shown = Revealed { key_id, audit_sequence, at, position };
+            earlier = EarlierReveal::Shown { shown, limit, is_for_other_user: false };
         }
     }
     // The keys of a bulk reveal are not remembered: thousands of them would evict everybody else's requests.
     if is_single || !is_of_this_cluster {
-        requests::remember_as(context, command, reply)?;
+        earlier.remember_for(context, retry)?;
     }
     Ok(audit_sequence)
 }

@@ -5,7 +5,7 @@
 //! A grant covers only the keys that the listed computers had at the time of the request, and no key that requires an
 //! approval of its own.
 //!
-//! [`select`] turns names or filters into a list of computers, and `disclosure::wave` reports bulk reveals in the
+//! [`select`] turns names or filters into a list of computers, and `wave` reports bulk reveals in the
 //! cluster's status. A node without a quorum follows [`journal::many`](super::journal::many).
 
 pub(crate) mod commands;
@@ -25,7 +25,7 @@ use strongroom_values::refusal::Refusal;
 use strongroom_values::secrets::SecretKind;
 use strongroom_values::tally::DAY_MS;
 
-use crate::approvals::{Listed, Request, RequestedAction, self};
+use crate::approvals::{self, Listed, Request, RequestedAction};
 use crate::callers::denial::Denial;
 use crate::callers::source::Source;
 use crate::computers::names::labels::NAMES_MAX;
@@ -34,7 +34,7 @@ use crate::computers::scope::Members;
 use crate::keys::past::KeyPast;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::KeySources;
-use crate::keys::{KeyRecord, self};
+use crate::keys::{self, KeyRecord};
 use crate::people::setup;
 use crate::policy::approval_patterns::ApprovalPatterns;
 use crate::policy::document::Policy;

@@ -12,10 +12,10 @@ use crate::computers::devices::callers::proofs_since;
 use crate::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
 use crate::context::{ApplyError, Context};
 use crate::enrolment::commands::{namesakes, revoke_device};
+use crate::enrolment::{self, EnrolmentEvent};
 use crate::salvage::decisions::Cost;
 use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
-use crate::{access, computers, enrolment};
+use crate::{access, computers};
 
 /// Stores `device`, which the source had at the time `at`, alongside any other devices with the same name.
 pub(super) fn enrol(
@@ -57,10 +57,10 @@ pub(super) fn enrol(
         false,
     )?;
     context.audit(if is_revoked {
-        AuditEvent::DeviceRevoked { machine }
+        EnrolmentEvent::DeviceRevoked { machine }
     } else {
         let public_key = HEXLOWER.encode(&device.public_key);
-        AuditEvent::DeviceEnrolled { machine, public_key, enrolment_key, key_created_by, denied: None }
+        EnrolmentEvent::DeviceEnrolled { machine, public_key, enrolment_key, key_created_by, denied: None }
     });
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::computers::edit::{AccessEdit, edit, edit_id};
 use crate::computers::keys::in_use;
 use crate::computers::life::{self, Loss, RetiredBy};
 use crate::computers::names::{find_by_name, resolve};
-use crate::computers::{self, Computer, MachineRecord, access_of, basics};
+use crate::computers::{self, Computer, ComputerEvent, MachineRecord, access_of, basics};
 use crate::context::{ApplyError, Context};
 use crate::filing::refile::{self, Verdict};
 use crate::filing::{copies, misfiled};
@@ -26,7 +26,6 @@ use crate::salvage::needs::AwaitedPast;
 use crate::salvage::{Change, LostChange};
 use crate::state::keyed::KeyedRow as _;
 use crate::state::{StateError, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// The computer that `name` resolves to.
 pub(super) fn find_machine(
@@ -134,7 +133,7 @@ pub(super) fn mark_lost(context: &mut Context<'_>, name: &MachineId, loss: &Loss
         let (reason, was_encrypted) =
             (loss.reason.clone(), last_report.map(|(_, was_encrypted)| was_encrypted));
         life::commands::end_reveals_of(context, &machine.id)?;
-        context.audit(AuditEvent::MachineLost { machine: machine.id, lost_at, reason, was_encrypted });
+        context.audit(ComputerEvent::MachineLost { machine: machine.id, lost_at, reason, was_encrypted });
     }
     Ok(())
 }

@@ -14,14 +14,12 @@ use self::accounts::{DisabledAccount, end_certificates};
 use super::keys::{self, SalvageOutcome};
 use super::{CHANGE_MAX_BYTES, CHANGES_PER_ENTRY_MAX, Change, Cost, HANDED_OVER_MAX, HandedOver, LostChange};
 use crate::approvals::switch::{self, Control};
-use crate::approvals::{self};
-use crate::audit;
 use crate::audit::decisions::Subject;
+use crate::backups::BackupEvent;
 use crate::callers::Operation;
 use crate::cluster::recipients::OfflineRecipients;
 use crate::computers::keys::in_use;
 use crate::context::{ApplyError, Context, check_count};
-use crate::dispatch::Reply;
 use crate::import_log::ImportLog;
 use crate::import_log::undos::note_lost_undo;
 use crate::imports::undo;
@@ -34,14 +32,15 @@ use crate::revocation::ListRecord;
 use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, StateError};
-use crate::trail::{self, AuditEvent};
+use crate::ties::TieEvent;
+use crate::{approvals, audit, trail};
 
 /// Applies `changes`. The outcome is [`SalvageOutcome::Differs`] for a change that a person must still repeat.
 pub(crate) fn apply(
     context: &mut Context<'_>,
     changes: &[LostChange],
     is_handed_over: bool,
-) -> Result<Reply, ApplyError> {
+) -> Result<Vec<SalvageOutcome>, ApplyError> {
     context.check_role(Operation::Salvage, "bring back lost changes")?;
     check_count("changes", changes.len(), CHANGES_PER_ENTRY_MAX)?;
     let mut outcomes = Vec::with_capacity(changes.len());
@@ -67,9 +66,9 @@ pub(crate) fn apply(
         outcomes.push(outcome.or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?);
     }
     if resumed > 0 {
-        context.audit(AuditEvent::TiesResumed { users: Some(resumed) });
+        context.audit(TieEvent::TiesResumed { users: Some(resumed) });
     }
-    Ok(Reply::Salvaged(outcomes))
+    Ok(outcomes)
 }
 
 pub(super) fn beyond_quota() -> Refusal {
@@ -112,7 +111,7 @@ fn apply_one(
     if is_handed_over && is_forbidden_for_old_node(context, lost)? {
         return Err(beyond_quota().into());
     }
-    if Subject::Change(lost).decided_at(context.state)?.is_some() {
+    if Subject::Change(&lost.to_bytes()).decided_at(context.state)?.is_some() {
         return Ok(if needs_follow_up(context, lost)? {
             SalvageOutcome::Differs
         } else {
@@ -134,8 +133,8 @@ fn apply_one(
     quota.into_iter().for_each(|quota| quota.put(context.state, ONLY_ROW));
     // A reveal has its own audit record with all of this, and its journal entry already prevents duplicates.
     if !matches!(change, Change::Reveal(_)) {
-        Subject::Change(lost).decide(context.state, context.at);
-        context.audit(AuditEvent::ChangeSalvaged {
+        Subject::Change(&lost.to_bytes()).decide(context.state, context.at);
+        context.audit(BackupEvent::ChangeSalvaged {
             kind: change.kind().to_owned(),
             about: change.to_string(),
             machine: change.machine().cloned(),
@@ -166,7 +165,7 @@ fn is_forbidden_for_old_node(context: &Context<'_>, lost: &LostChange) -> Result
         Change::CertificatesEnded { digest } => FormerHolder::is_of_staff(*digest) && is_half_used()?,
         // One import can affect many keys. These changes must leave quota for revocations.
         Change::KeyOverruled { .. } | Change::ImportUndone { .. }
-            if Subject::Change(lost).decided_at(context.state)?.is_none() =>
+            if Subject::Change(&lost.to_bytes()).decided_at(context.state)?.is_none() =>
         {
             HandedOver::current(context.state)?
                 .with(cost(context, &lost.change)?)

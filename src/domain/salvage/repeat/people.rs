@@ -19,11 +19,10 @@ use crate::people::invitations::{
 };
 use crate::people::sessions::{self, SessionGeneration};
 use crate::people::setup::profiles_of_setup;
-use crate::people::{self, Person, UserNames, departures};
+use crate::people::{self, Person, PersonEvent, UserNames, departures};
 use crate::salvage::decisions::Cost;
 use crate::state::rows::number_key;
 use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
-use crate::trail::AuditEvent;
 
 /// Revokes the access that `name` had at the time `at`, and any access that they have obtained with it since.
 pub(super) fn revoke(
@@ -141,7 +140,7 @@ pub(super) fn revoke_node(context: &mut Context<'_>, id: NodeId, at: Timestamp) 
     let key = context.state.row::<NodeKeyRecord>(&number_key(id))?;
     if is_gone && key.is_some_and(|key| key.public_key.is_some() && key.joining.is_none()) {
         context.state.put(&NodeKeyRecord { id, public_key: None, joining: None });
-        context.audit(AuditEvent::AccessRevoked { name, profiles: 0 });
+        context.audit(PersonEvent::AccessRevoked { name, profiles: 0 });
     }
     Ok(())
 }
@@ -169,7 +168,7 @@ pub(super) fn release(
         departures::note_freed(context.state, names, at);
     }
     // If this salvage is itself lost later, only this audit record has the names.
-    context.audit(AuditEvent::PersonReleased { name: name.clone(), names: names.to_vec(), machines: 0 });
+    context.audit(PersonEvent::PersonReleased { name: name.clone(), names: names.to_vec(), machines: 0 });
     Ok(())
 }
 
@@ -193,7 +192,7 @@ pub(super) fn forget(context: &mut Context<'_>, name: &UserName, at: Timestamp) 
     departures::note_left(context.state, &names, at)?;
     let person = Person::named(context.state, name)?.filter(|_| !is_in_use);
     if changed > 0 || person.is_some() {
-        context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
+        context.audit(PersonEvent::PersonForgotten { name: name.clone(), machines: changed });
     }
     let Some(person) = person else { return Ok(()) };
     accounts::revoke_blocked_certificates(context, &person, &names)?;

@@ -5,6 +5,7 @@ use strongroom_values::ids::{Role, Timestamp};
 use strongroom_values::refusal::Refusal;
 
 use crate::approvals;
+use crate::compliance::rules::FormerPolicy;
 use crate::compliance::{self, CompliancePolicy, set_policy};
 use crate::context::{ApplyError, Context};
 use crate::policy::document::Policy;
@@ -40,7 +41,9 @@ pub(super) fn restrict(context: &mut Context<'_>, lost: &str, at: Timestamp) -> 
              there with --as-node";
         return Err(Refusal::Denied(why.to_owned()).into());
     }
-    policy::commands::replace(context, &restricted, version + 1, set_at)
+    compliance.check_members(&restricted)?;
+    let replaced = policy::commands::replace(context, &restricted, version + 1, set_at)?;
+    Ok(FormerPolicy::keep_groups(context.state, &replaced, context.at)?)
 }
 
 /// Whether the compliance policy `lost` is later than the one in force, and differs in what agents may change.

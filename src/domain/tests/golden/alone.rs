@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{BEGINNING_MS, Outcome, Script, full, id, identity, optional, or_none};
 use crate::callers::source::RecordedSource;
 use crate::dispatch::{Action, Command};
-use crate::reveals::approval::DecideApproval;
+use crate::reveals::approver::DecideApproval;
 use crate::reveals::decide::RevealRequest;
 use crate::reveals::journal::approvals::open_approvals;
 use crate::reveals::journal::degraded::{

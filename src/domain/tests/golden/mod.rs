@@ -71,28 +71,28 @@ use strongroom_values::refusal::Refusal;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use uuid::Uuid;
 
-use crate::audit::{self, AuditRecord};
 use crate::backups::recover::RecoverCluster;
 use crate::callers::source::{Credential, RecordedSource, Source};
+use crate::cluster::NodeRecord;
 use crate::cluster::members::{AdmitNode, Initialize, RemoveNode};
 use crate::cluster::reseal::{Reseal, ResealedKey, sealed_digest};
-use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::computers::keys::owed;
 use crate::dispatch::{Action, Command, Reply};
 use crate::escrow::{Escrow, Escrowed};
 use crate::filing::rotation::ConfirmKey;
 use crate::imports::key_rows::{EscrowAnswer, ImportedKey};
+use crate::keys::{self, KeyringRecord};
 use crate::naming::review::ReviewedMachine;
 use crate::policy::commands::SetPolicy;
 use crate::reveals::Reveal;
-use crate::reveals::approval::DecideApproval;
+use crate::reveals::approver::DecideApproval;
 use crate::reveals::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
 use crate::search::{self, find};
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
 use crate::testing::{apply_to_end, imported, plain};
-use crate::trail::follow;
-use crate::{computers, keys, policy};
+use crate::trail::{AuditRecord, follow};
+use crate::{audit, computers, policy};
 
 type Outcome<T = String> = Result<T, Box<dyn Error>>;
 
@@ -586,6 +586,7 @@ fn keyring(args: &mut ArgumentConsumer<'_>, generation: u64) -> Outcome<KeyringR
 
 fn describe(reply: &Reply) -> String {
     match reply {
+        Reply::Done => "done".to_owned(),
         Reply::Escrowed(kept) => escrowed(kept),
         Reply::EscrowedMany(answers) => {
             let mut lines: Vec<String> = answers.iter().map(answered).collect();
@@ -594,22 +595,9 @@ fn describe(reply: &Reply) -> String {
             lines.join("\n")
         }
         Reply::Salvaged(outcomes) => salvage::describe(outcomes),
-        Reply::Reviewed => "reviewed".to_owned(),
-        Reply::AuditExpired => "expired".to_owned(),
-        Reply::SignedOut => "signed out".to_owned(),
-        Reply::AccessChanged | Reply::BackupRecorded | Reply::EnrolmentChanged => "done".to_owned(),
-        Reply::Corrected
-        | Reply::RecipientsChanged
-        | Reply::ListPartStored
-        | Reply::Noted
-        | Reply::PeopleImported(_)
-        | Reply::Unfinished
-        | Reply::Repeatable(..) => format!("{reply:?}"),
-        Reply::ClusterRecovered => "recovered".to_owned(),
+
+        Reply::PeopleImported(_) | Reply::Unfinished => format!("{reply:?}"),
         Reply::FeatureLevel(level) => format!("feature level {level}"),
-        Reply::Initialized => "initialized".to_owned(),
-        Reply::NodeAdmitted => "admitted".to_owned(),
-        Reply::NodeRemoved => "removed".to_owned(),
         Reply::PolicySet { version } => format!("policy version {version}"),
         Reply::ApprovalAsked(asked) => {
             format!("needs approval {} until {}", asked.approval, asked.expires_at)
@@ -622,7 +610,6 @@ fn describe(reply: &Reply) -> String {
         Reply::ApprovalDecided => "decided".to_owned(),
         Reply::Reconciled { audit_sequence } => format!("reconciled audit={}", or_none(*audit_sequence)),
         Reply::KeyringRotated { key_version } => format!("rotated to data key {key_version}"),
-        Reply::DataKeysDropped => "dropped".to_owned(),
         Reply::Resealed(pass) => format!(
             "resealed={} left={} remaining={} after={}{}",
             pass.resealed,

@@ -4,7 +4,7 @@
 use strongroom_domain::callers::reason::Reason;
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::reveals::Reveal;
-use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_values::ids::Role;
 
 use crate::cluster::*;

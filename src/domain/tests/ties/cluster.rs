@@ -8,7 +8,6 @@ use strongroom_domain::backups::commands::BackupAction;
 use strongroom_domain::backups::{BackupPoint, RestoreCluster};
 use strongroom_domain::callers::reason::Reason;
 use strongroom_domain::callers::source::{Credential, Source};
-use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::compliance::upload::{Contact, UploadOutcome};
 use strongroom_domain::computers::devices::enrolled::{EnrolmentScope, is_enrolled};
 use strongroom_domain::computers::names::sealed_for;
@@ -20,7 +19,7 @@ use strongroom_domain::enrolment::EnrolmentAction;
 use strongroom_domain::escrow::Escrow;
 use strongroom_domain::filing::rotation::ConfirmKey;
 use strongroom_domain::imports::key_rows::ImportedKey;
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::keys::{self, KeyRecord, KeyringRecord};
 use strongroom_domain::people::accounts::{AccountStatus, ImportedAccount};
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reveals::decide::{Disclosure, RevealGrounds, RevealRequest, judge, reason_for};
@@ -235,7 +234,7 @@ impl Cluster {
             let certificate = ComputerCertificate { machine, holder, issued_at: self.now, name };
             (identity(Role::Agent, pc.name), EnrolmentAction::EnrolComputer { certificate, public_key })
         };
-        self.send(&(by, Credential::Unstated), Action::Enrolment(action)) == Reply::EnrolmentChanged
+        self.send(&(by, Credential::Unstated), Action::Enrolment(action)) == Reply::Done
     }
 
     /// Sends the keys of the unlocked drives, and a report without users.
@@ -427,7 +426,7 @@ impl Cluster {
         };
         let reply =
             self.send(&staff(Role::Node, "1"), Action::Backup(BackupAction::Restore(Box::new(restore))));
-        assert_eq!(reply, Reply::BackupRecorded);
+        assert_eq!(reply, Reply::Done);
         lost
     }
 

@@ -4,7 +4,7 @@ use strongroom_trail::ChainHead;
 use strongroom_trail::check::*;
 
 use super::{altered, chain, events, every_event, head};
-use crate::audit::AuditRecord;
+use crate::trail::AuditRecord;
 
 /// The checkpoint of a node that has this trail.
 fn signed(records: &[AuditRecord]) -> Vec<SignedHead> {

@@ -1,4 +1,5 @@
 mod check;
+mod lines;
 
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -7,29 +8,31 @@ use strongroom_values::ids::{LogPosition, Role, Timestamp};
 
 use super::AuditEvent;
 use super::*;
-use crate::audit::line::read;
-use crate::audit::{self, AuditRecord};
+use crate::audit;
 use crate::callers::source::RecordedSource;
+use crate::cluster::ClusterEvent;
+use crate::reveals::RevealEvent;
 use crate::state::{StateExt as _, memory};
 use crate::testing::identity;
+use crate::trail::AuditRecord;
 
 /// An export with a record of every event. Its lines and hashes must never change.
 const EXPORT: &str = include_str!("../testdata/export.jsonl");
 
 /// One of every event, with and without what may be absent.
 pub(crate) fn every_event() -> Vec<AuditEvent> {
-    EXPORT.lines().map(|line| read(line).unwrap().0.event.clone()).collect()
+    EXPORT.lines().map(|line| AuditRecord::from_line(line).unwrap().0.event.clone()).collect()
 }
 
 /// A reveal that was denied for this reason, if there is one.
 pub(crate) fn reveal(denied: Option<&str>) -> AuditEvent {
-    AuditEvent::Reveal {
+    AuditEvent::Reveals(RevealEvent::Reveal {
         key_id: "00000000-0000-0000-0000-000000000007".parse().unwrap(),
         machine: Some("PC-0001".parse().unwrap()),
         user: Some(r"CORP\user1".parse().unwrap()),
         reason: "lost PIN".to_owned(),
         denied: denied.map(str::to_owned),
-    }
+    })
 }
 
 pub(crate) fn chain(events: &[AuditEvent]) -> Vec<AuditRecord> {
@@ -75,7 +78,7 @@ pub(super) fn altered(record: &AuditRecord, field: u8) -> AuditRecord {
         5 => record.position.term += 1,
         6 => record.position.index += 1,
         7 => record.previous[31] ^= 1,
-        _ => record.event = AuditEvent::NodeAdmitted { node: 77 },
+        _ => record.event = AuditEvent::Cluster(ClusterEvent::NodeAdmitted { node: 77 }),
     }
     record
 }
@@ -85,7 +88,7 @@ fn the_lines_and_hashes_of_an_export_never_change() {
     let mut head = ChainHead::default();
     for (line, event) in EXPORT.lines().zip(every_event()) {
         assert_eq!(record_of(&mut head, event).line(), line);
-        assert_eq!(read(line).unwrap().1, head.hash, "{line}");
+        assert_eq!(AuditRecord::from_line(line).unwrap().1, head.hash, "{line}");
     }
 }
 

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
+use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_values::ids::KeyId;
 use strongroom_values::sealed::Fingerprint;
 

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
-use strongroom_domain::cluster::{self, KeyringRecord, NodeRecord};
+use strongroom_domain::cluster::{self, NodeRecord};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_store::view::View;
 use strongroom_values::ids::{ClusterName, NodeId};
 

@@ -36,7 +36,7 @@ async fn delete_expired(consensus: &Consensus) -> Result<(), NodeError> {
         }
         let committed = consensus.propose(&consensus.own_command(Action::ExpireAudit)).await?;
         match committed.reply {
-            Reply::AuditExpired => consensus.wait_applied(committed.position.index).await?,
+            Reply::Done => consensus.wait_applied(committed.position.index).await?,
             other => return Err(unexpected(other)),
         }
         sleep(STEP_REST.max(began.elapsed())).await;

@@ -11,10 +11,10 @@ use std::time::Duration;
 use strongroom_domain::cluster::reseal::{ResealedKey, sealed_digest};
 use strongroom_domain::computers::MachineRecord;
 use strongroom_domain::dispatch::{Action, Reply};
+use strongroom_domain::keys::SEALED_PER_ENTRY_MAX_BYTES;
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
 use strongroom_domain::keys::sealer::Resealed;
 use strongroom_domain::naming::review::{self, MachineMigration, REVIEWED_PER_ENTRY_MAX, ReviewedMachine};
-use strongroom_domain::salvage::keys::SALVAGED_PER_ENTRY_MAX_BYTES;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::ReviewRecord;
 use strongroom_domain::state::rows::ONLY_ROW;
@@ -99,7 +99,7 @@ async fn run_pass(consensus: &Consensus) -> Result<bool, NodeError> {
 async fn propose_migration(consensus: &Consensus, machines: Vec<ReviewedMachine>) -> Result<(), NodeError> {
     let committed = consensus.propose(&consensus.own_command(Action::Review(machines))).await?;
     match committed.reply {
-        Reply::Reviewed => consensus.wait_applied(committed.position.index).await,
+        Reply::Done => consensus.wait_applied(committed.position.index).await,
         other => Err(unexpected(other)),
     }
 }
@@ -148,11 +148,11 @@ fn seal_keys_for(
     let view = consensus.view()?;
     let keyring = consensus.keyring_in(&view)?;
     let (mut sealed, mut bytes) = (Vec::new(), 0);
-    for MachineKeyState { key, .. } in all_keys_of(&view, machine)? {
+    for MachineKeyState { key, .. } in all_keys_of(&view, &machine.id)? {
         match keyring.seal_from(&keyring, &key, key.id, into) {
             Ok(Resealed { sealed: secret, sealed_package }) => {
                 bytes += sealed_bytes(&key.sealed, &key.sealed_package);
-                let is_full = sealed.len() == SALVAGED_PER_ENTRY_MAX || bytes > SALVAGED_PER_ENTRY_MAX_BYTES;
+                let is_full = sealed.len() == SALVAGED_PER_ENTRY_MAX || bytes > SEALED_PER_ENTRY_MAX_BYTES;
                 if is_full && !sealed.is_empty() {
                     // The rest is only checked.
                     continue;

@@ -27,10 +27,10 @@ use std::time::Duration;
 use strongroom_domain::callers::source::Source;
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
 use strongroom_domain::cluster::reseal::{RESEAL_ROWS_MAX, Reseal, ResealedKey, sealed_digest};
-use strongroom_domain::cluster::{self, KeyringRecord, ResealRecord};
+use strongroom_domain::cluster::{self, ResealRecord};
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::keys::sealer::Resealed;
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::keys::{self, KeyRecord, KeyringRecord};
 use strongroom_domain::people::invitations::InvitationAction;
 use strongroom_duties::Next;
 use strongroom_values::ids::{Identity, KeyId, RequestId};
@@ -130,7 +130,7 @@ impl Resealing {
             let offline = KeyringChange::Offline(change.clone());
             reply = self.replace_keyring(&order, offline, |keyring| action(Some(keyring))).await?;
         }
-        if reply == Reply::RecipientsChanged { Ok(()) } else { Err(unexpected(reply)) }
+        if reply == Reply::Done { Ok(()) } else { Err(unexpected(reply)) }
     }
 
     /// Puts a first CA into the keyring. This replica has it afterwards.
@@ -140,7 +140,7 @@ impl Resealing {
     pub async fn adopt_authority(&self, order: RotationOrder) -> Result<(), NodeError> {
         let action = |keyring| Action::Invitation(InvitationAction::AdoptAuthority(keyring));
         match self.replace_keyring(&order, KeyringChange::Adopt(order.by.cluster.clone()), action).await? {
-            Reply::EnrolmentChanged => Ok(()),
+            Reply::Done => Ok(()),
             other => Err(unexpected(other)),
         }
     }
@@ -291,7 +291,7 @@ impl Resealing {
         let action = Action::Invitation(InvitationAction::AdoptAuthority(keyring));
         match self.consensus.propose(&self.consensus.own_command(action)).await?.reply {
             // Or the keyring was replaced meanwhile.
-            Reply::EnrolmentChanged | Reply::Refused(Refusal::Conflict(_)) => Ok(()),
+            Reply::Done | Reply::Refused(Refusal::Conflict(_)) => Ok(()),
             other => Err(unexpected(other)),
         }
     }
@@ -304,7 +304,7 @@ impl Resealing {
         let key_version = keyring.current_key_version;
         match self.consensus.propose(&self.consensus.own_command(Action::DropDataKeys(keyring))).await?.reply
         {
-            Reply::DataKeysDropped => {
+            Reply::Done => {
                 tracing::info!(
                     key_version,
                     "every key is under the current data key; older data keys are dropped"

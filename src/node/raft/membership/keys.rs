@@ -68,9 +68,9 @@ impl Membership {
                 return Err(NodeError::Denied(denial));
             }
             match committed.reply {
-                Reply::NodeAdmitted if !only_asks => return Ok(()),
+                Reply::Done if !only_asks => return Ok(()),
                 // It was granted in this very moment, so the node still lacks the keyring.
-                Reply::NodeAdmitted => self.consensus.wait_applied(committed.position.index).await?,
+                Reply::Done => self.consensus.wait_applied(committed.position.index).await?,
                 _ if self.consensus.keyring_has_moved(generation)? && attempts.next().is_some() => {}
                 other => return Err(unexpected(other)),
             }
@@ -112,7 +112,7 @@ impl Membership {
             let command = self
                 .command(context, Action::RemoveNode(RemoveNode { node, keyring, journal_missing_since }));
             match self.commit_in_term(term, &command).await? {
-                Reply::NodeRemoved => return Ok(()),
+                Reply::Done => return Ok(()),
                 _ if self.consensus.keyring_has_moved(generation)? && attempts.next().is_some() => {}
                 other => return Err(unexpected(other)),
             }

@@ -258,7 +258,7 @@ impl Membership {
             let Member { peer_address, api_address, zone, .. } = member.clone();
             let action = Action::MoveNode(NodePlace { node: id, peer_address, api_address, zone });
             match self.consensus.propose(&self.consensus.own_command(action)).await?.reply {
-                Reply::Noted => {}
+                Reply::Done => {}
                 other => return Err(unexpected(other)),
             }
         }

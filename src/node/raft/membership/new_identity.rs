@@ -61,7 +61,7 @@ impl Membership {
         let committed =
             consensus.propose(&consensus.own_command(Action::AdmitNode(AdmitNode { node, keyring }))).await?;
         consensus.wait_applied(committed.position.index).await?;
-        if committed.reply != Reply::NodeAdmitted {
+        if committed.reply != Reply::Done {
             return Err(unexpected(committed.reply));
         }
         tracing::warn!(node = id, recipient, "a member has a new identity");

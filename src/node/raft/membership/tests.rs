@@ -82,7 +82,7 @@ async fn a_node_that_was_registered_without_the_keyring_gets_it_when_it_is_added
         ..leader.own_command(Action::AdmitNode(AdmitNode { node, keyring }))
     };
     let committed = leader.propose(&command).await.unwrap();
-    assert_eq!(committed.reply, Reply::NodeAdmitted);
+    assert_eq!(committed.reply, Reply::Done);
     leader.wait_applied(committed.position.index).await.unwrap();
 
     add(leader, &address).await.unwrap();

@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::Membership;
-use strongroom_domain::audit;
 use strongroom_domain::backups::recover::RecoverCluster;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::cluster::{self, KeyringRecord};
 use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::state::Rows;
+use strongroom_domain::{audit, cluster};
 use strongroom_protocol::proto::peer::{self, DescribeResponse};
 use strongroom_protocol::tls::ExpectedPeer;
 use strongroom_replication::disk_loss::terms::term_of_the_clock;
@@ -322,7 +322,7 @@ impl Consensus {
         let action =
             Action::RecoverCluster(RecoverCluster { cluster, revoked: revoked.to_vec(), survivor, keyring });
         match self.propose(&self.own_command(action)).await?.reply {
-            Reply::ClusterRecovered => Ok(warnings),
+            Reply::Done => Ok(warnings),
             other => Err(unexpected(other)),
         }
     }

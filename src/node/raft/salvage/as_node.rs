@@ -79,7 +79,7 @@ impl Consensus {
                 let removal = RecipientChange::Remove(vec![recipient.clone()]);
                 let keyring = self.resealed(KeyringChange::Offline(removal.clone())).await?;
                 let action = Action::ChangeRecipients(removal, Some(keyring));
-                self.commit_as(bringer, action).await? == Reply::RecipientsChanged
+                self.commit_as(bringer, action).await? == Reply::Done
             }
             Change::ListStored { heading, offset, der } => {
                 let Some(whole) = self.list_parts().add(heading, *offset, der) else {
@@ -97,7 +97,7 @@ impl Consensus {
                 let action = Action::Invitation(InvitationAction::AdoptAuthority(keyring));
                 return match self.commit_as(&Bringer::Own, action).await? {
                     // Apply records it, and counts it against the quota.
-                    Reply::EnrolmentChanged => Ok(None),
+                    Reply::Done => Ok(None),
                     other => Err(unexpected(other)),
                 };
             }

@@ -3,8 +3,7 @@
 use std::cell::OnceCell;
 use std::cmp::Reverse;
 
-use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_domain::salvage::keys::OpenedKey;
 use strongroom_values::order::Order as _;
 

@@ -5,11 +5,11 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 
 use strongroom_domain::callers::source::Source;
-use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::computers::names::sealed_for;
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::keys::sealer::{KeyPlace, NoSealer};
-use strongroom_domain::salvage::keys::{SALVAGED_PER_ENTRY_MAX_BYTES, SalvageOutcome, SalvagedKey, missing};
+use strongroom_domain::keys::{KeyringRecord, SEALED_PER_ENTRY_MAX_BYTES};
+use strongroom_domain::salvage::keys::{SalvageOutcome, SalvagedKey, missing};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::wording;
 use strongroom_store::transaction::Transaction;
@@ -277,7 +277,7 @@ pub(in crate::raft) fn in_entries(keys: Vec<SalvagedKey>) -> Vec<Vec<SalvagedKey
         let size = sealed_bytes(&found.key.sealed, &found.key.sealed_package);
         bytes += size;
         match parts.last_mut() {
-            Some(last) if last.len() < SALVAGED_PER_ENTRY_MAX && bytes <= SALVAGED_PER_ENTRY_MAX_BYTES => {
+            Some(last) if last.len() < SALVAGED_PER_ENTRY_MAX && bytes <= SEALED_PER_ENTRY_MAX_BYTES => {
                 last.push(found);
             }
             _ => {

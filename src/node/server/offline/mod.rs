@@ -8,10 +8,10 @@ mod backups;
 
 use std::path::Path;
 
-use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
+use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::computers::names::find_by_name;
 use strongroom_domain::computers::need;
-use strongroom_domain::keys::{KeyHistory, KeyRecord};
+use strongroom_domain::keys::{KeyHistory, KeyRecord, KeyringRecord};
 use strongroom_domain::salvage::LostChange;
 pub use strongroom_domain::salvage::keys::{LostKey, OpenedKey};
 use strongroom_domain::search;

@@ -204,7 +204,7 @@ pub(super) fn lapsed(rows: &dyn Rows, after: &str, at: Timestamp) -> Result<List
     let page: Vec<MachineRecord> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
     let mut assignments = Vec::new();
     for machine in page.iter().filter(|machine| !machine.users.is_empty()) {
-        let (computer, keys) = (Computer::read(rows, &machine.id)?, keys_of(rows, machine)?);
+        let (computer, keys) = (Computer::read(rows, &machine.id)?, keys_of(rows, &machine.id)?);
         let keys = Vec::from_iter(computer.current_keys(&keys));
         for person in Assignee::all(&computer) {
             let mut own =

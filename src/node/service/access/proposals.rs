@@ -152,7 +152,7 @@ fn reason_for_current_key(
     user: &UserName,
 ) -> Result<Option<Reason>, StateError> {
     let Some(machine) = computers::machine(rows, machine)? else { return Ok(None) };
-    let (computer, keys) = (Computer::read(rows, &machine.id)?, keys_of(rows, &machine)?);
+    let (computer, keys) = (Computer::read(rows, &machine.id)?, keys_of(rows, &machine.id)?);
     let current = key_that_needs_a_user(rows, &computer, &keys)?.filter(|current| current.key.id == key);
     current
         .map(|current| computer.reason(rows, &Account::named(rows, user)?, &current.key, now()))

@@ -45,7 +45,7 @@ fn unassigned(
     at: Timestamp,
 ) -> Result<Option<UnassignedMachine>, StateError> {
     let computer = Computer::read(rows, &machine.id)?;
-    let keys = keys_of(rows, machine)?;
+    let keys = keys_of(rows, &machine.id)?;
     let Some(current) = key_that_needs_a_user(rows, &computer, &keys)? else { return Ok(None) };
     if !computer.holders(rows, &current.key, at)?.is_empty() {
         return Ok(None);

@@ -37,7 +37,11 @@ impl MachineHoldings {
         let machine = computers::machine(rows, id)?;
         let access = machine.as_ref().map(|known| Computer::read(rows, &known.id));
         Ok(Self {
-            keys: machine.as_ref().map(|machine| all_keys_of(rows, machine)).transpose()?.unwrap_or_default(),
+            keys: machine
+                .as_ref()
+                .map(|machine| all_keys_of(rows, &machine.id))
+                .transpose()?
+                .unwrap_or_default(),
             access: access.transpose()?,
             device: sender.source.device(),
             machine,

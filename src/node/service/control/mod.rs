@@ -16,7 +16,7 @@ use strongroom_domain::people::invitations::InvitationRecord;
 use strongroom_domain::people::setup::profiles_of_setup;
 use strongroom_domain::policy::document::{self, Policy};
 use strongroom_domain::policy::{self};
-use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
@@ -178,17 +178,18 @@ impl Service {
             let deed =
                 Request::queue(view, now())?.into_iter().find(|own| own.has_had_id(id)).map(|own| own.deed);
             let is_invitation = view.row::<InvitationRecord>(&id.row_key())?.is_some();
-            Ok((deed, is_invitation, queue::reply_to(view, request)?))
+            let was_given = |reply: Reply| reply.was_given_to(view, request);
+            Ok((deed, is_invitation, was_given(Reply::ExemptionDecided)?, was_given(Reply::ApprovalDecided)?))
         });
-        let (deed, is_invitation, earlier) = known.await?;
+        let (deed, is_invitation, was_of_exemption, was_of_deed) = known.await?;
         if deed.as_ref().is_some_and(approvals::RequestedAction::is_many) {
             return Ok(false);
         }
         // These are retries. What they have decided may have left the queue.
-        if earlier == Some(Reply::ExemptionDecided) {
+        if was_of_exemption {
             return Ok(true);
         }
-        if deed.is_some() || earlier == Some(Reply::ApprovalDecided) {
+        if deed.is_some() || was_of_deed {
             let decide = DecideApproval::new(id, granted);
             return self.commit_approval(caller, request, decide).await.map(|()| true);
         }
@@ -246,7 +247,7 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let command = caller.command(wire::request_id(request_id)?, action);
         match self.commit_and_wait(&command).await?.reply {
-            Reply::Noted => Ok(()),
+            Reply::Done => Ok(()),
             other => Err(unexpected(&other)),
         }
     }

@@ -4,8 +4,6 @@ use strongroom_domain::approvals::request::key_fingerprint;
 use strongroom_domain::approvals::{Listed, Request, RequestedAction};
 use strongroom_domain::callers::invitee::{Invitee, Seat};
 use strongroom_domain::callers::is_second;
-use strongroom_domain::context::requests::RequestRow;
-use strongroom_domain::dispatch::Reply;
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::people::invitations::{INVITATIONS_MAX, InvitationRecord};
 use strongroom_domain::people::setup;
@@ -82,11 +80,6 @@ pub(super) fn page(
             after = Some(machine);
         }
     }
-}
-
-/// The reply that the command with the id `request` has got, if there was one.
-pub(super) fn reply_to(rows: &dyn Rows, request: RequestId) -> Result<Option<Reply>, StateError> {
-    Ok(rows.row::<RequestRow>(&request.row_key())?.map(|known| known.reply))
 }
 
 fn of_deed(rows: &dyn Rows, caller: &Caller, request: &Request) -> Result<GuardedRequest, StateError> {

@@ -139,7 +139,7 @@ async fn a_stored_revocation_list_stops_the_very_next_approval() {
     for part in ListPart::split(list.heading(), list.der()) {
         let action = store(list.heading().clone(), part);
         assert!(matches!(action, Action::StoreRevokingList(..)));
-        assert_eq!(node.propose(&node.own_command(action)).await.unwrap().reply, Reply::ListPartStored);
+        assert_eq!(node.propose(&node.own_command(action)).await.unwrap().reply, Reply::Done);
     }
     let after = grant().await;
     assert!(after.to_lowercase().contains("revoked"), "{after}");

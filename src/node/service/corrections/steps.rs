@@ -2,20 +2,22 @@
 //! and says where the next call goes on. So no call takes long, and any node can take the next one.
 
 use strongroom_domain::audit::facts::Facts;
-use strongroom_domain::audit::{self, AUDIT_PAGE_MAX, AuditRecord};
+use strongroom_domain::audit::{self, AUDIT_PAGE_MAX, Event as _};
 use strongroom_domain::computers::past::MachinePast;
 use strongroom_domain::computers::reported::ComplianceRecord;
 use strongroom_domain::computers::usage::Usage;
-use strongroom_domain::computers::{self, MachineAccess, MachineRecord};
+use strongroom_domain::computers::{self, ComputerEvent, MachineAccess, MachineRecord};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::Action;
+use strongroom_domain::filing::KeyEvent;
 use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::people::{Person, UserNames};
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::{Row, Rows, RowsExt as _, StateError};
-use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::ties::TieEvent;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
 use strongroom_values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 
@@ -182,22 +184,28 @@ fn undone(rows: &dyn Rows, audited: u64, by: &Identity) -> Result<Vec<StepChange
     let records = AuditRecord::after(rows, audited, AUDIT_PAGE_MAX)?;
     let changes = records.iter().filter(|record| record.by == *by).filter_map(|record| {
         let what = match &record.event {
-            AuditEvent::KeyStateChanged { state, .. } => format!("is {state}"),
-            AuditEvent::KeyMoved { key_id, from_key_id, from_machine, .. } if key_id == from_key_id => {
+            AuditEvent::Keys(KeyEvent::KeyStateChanged { state, .. }) => format!("is {state}"),
+            AuditEvent::Keys(KeyEvent::KeyMoved { key_id, from_key_id, from_machine, .. })
+                if key_id == from_key_id =>
+            {
                 format!("is moved back from {from_machine}")
             }
-            AuditEvent::KeyMoved { from_key_id, .. } => {
+            AuditEvent::Keys(KeyEvent::KeyMoved { from_key_id, .. }) => {
                 format!("is the new id of {:.8}", from_key_id.to_string())
             }
-            AuditEvent::UsersRestored { users, .. } if users.is_empty() => "has no users".to_owned(),
-            AuditEvent::UsersRestored { users, .. } => {
+            AuditEvent::Ties(TieEvent::UsersRestored { users, .. }) if users.is_empty() => {
+                "has no users".to_owned()
+            }
+            AuditEvent::Ties(TieEvent::UsersRestored { users, .. }) => {
                 format!(
                     "has the users {}",
                     users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
                 )
             }
-            AuditEvent::MachineRetired { .. } => "is retired, because only this import knew it".to_owned(),
-            AuditEvent::MachineReactivated { .. } => "is in use again".to_owned(),
+            AuditEvent::Computers(ComputerEvent::MachineRetired { .. }) => {
+                "is retired, because only this import knew it".to_owned()
+            }
+            AuditEvent::Computers(ComputerEvent::MachineReactivated { .. }) => "is in use again".to_owned(),
             _ => return None,
         };
         let Facts { machine, key_id, .. } = record.event.facts();

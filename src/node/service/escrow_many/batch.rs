@@ -11,7 +11,7 @@ use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::escrow::{Escrowed, SEALED_OVERHEAD_MAX_BYTES};
 use strongroom_domain::imports::StatedUsers;
 use strongroom_domain::imports::key_rows::{ESCROWS_PER_ENTRY_MAX, EscrowAnswer, ImportedKey};
-use strongroom_domain::keys::{self, ESCROWS_PER_ENTRY_MAX_BYTES};
+use strongroom_domain::keys::{self, SEALED_PER_ENTRY_MAX_BYTES};
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::{
     EscrowManyAnswer, EscrowManyResponse, EscrowRequest, KeptRecord, WaitingUsers,
@@ -38,7 +38,7 @@ use crate::service::{ErrorKind, Service, ServiceError, wire};
 const LINGER: Duration = Duration::from_millis(2);
 /// A batch takes no more records at this size: the largest escrow, a secret with its package, might not fit.
 const BATCH_FULL_BYTES: usize =
-    ESCROWS_PER_ENTRY_MAX_BYTES - 2 * (SECRET_MAX_BYTES + SEALED_OVERHEAD_MAX_BYTES);
+    SEALED_PER_ENTRY_MAX_BYTES - 2 * (SECRET_MAX_BYTES + SEALED_OVERHEAD_MAX_BYTES);
 
 /// Records that will share an entry, in the order of the importer.
 #[derive(Default)]

@@ -1,11 +1,13 @@
 //! Reveals through nodes of this process, whose state a test can damage.
 
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::audit;
 use strongroom_domain::callers::source::RecordedSource;
 use strongroom_domain::dispatch::Command;
 use strongroom_domain::escrow::Escrow;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_values::ids::{RequestId, Role};
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
@@ -46,7 +48,7 @@ async fn escrow_damaged(node: &Node) {
 fn denied(node: &Node) -> Vec<bool> {
     let records = AuditRecord::after(&node.view().unwrap(), 0, usize::MAX).unwrap();
     let denied = |event| match event {
-        AuditEvent::Reveal { denied, .. } => Some(denied.is_some()),
+        AuditEvent::Reveals(RevealEvent::Reveal { denied, .. }) => Some(denied.is_some()),
         _ => None,
     };
     records.into_iter().filter_map(|record| denied(record.event.clone())).collect()
@@ -130,9 +132,12 @@ async fn denials_by_role_are_audited_for_recover_and_approval() {
     let records = AuditRecord::after(&node.view().unwrap(), before, 9).unwrap();
     let [tried, decided] = &records[..] else { panic!("{records:?}") };
     assert!(
-        matches!(&tried.event, AuditEvent::Reveal { denied: Some(_), reason, .. } if reason == "curious")
+        matches!(&tried.event, AuditEvent::Reveals(RevealEvent::Reveal { denied: Some(_), reason, .. }) if reason == "curious")
     );
-    assert!(matches!(&decided.event, AuditEvent::ApprovalRefused { granted: true, .. }), "{decided:?}");
+    assert!(
+        matches!(&decided.event, AuditEvent::Reveals(RevealEvent::ApprovalRefused { granted: true, .. })),
+        "{decided:?}"
+    );
     assert!(records.iter().all(|record| record.by.role == Role::Auditor));
     running.stop().await;
 }

@@ -6,12 +6,13 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use serde_json::Value;
+use strongroom_domain::audit::Event as _;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
-use strongroom_domain::audit::line;
 use strongroom_domain::callers::Operation;
 use strongroom_domain::callers::denial::DenialCause;
-use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::trail::context::PolicyVersion;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_protocol::proto::audit_part::Part;
 use strongroom_protocol::proto::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
 use strongroom_values::ids::{Invalid, MachineId};
@@ -119,15 +120,17 @@ impl RecordAnswer {
                 stored.seq
             ))
         };
-        let (parsed, _) = line::read(&stored.line).map_err(|_| unreadable())?;
+        let (parsed, _) = AuditRecord::from_line(&stored.line).map_err(|_| unreadable())?;
         let record: Value = serde_json::from_str(&stored.line).map_err(|_| unreadable())?;
         let (facts, details) = (parsed.event.facts(), &record["details"]);
         let reason = [details, &details["reveal"], &details["ask"]]
             .into_iter()
             .find_map(|part| part["reason"].as_str());
         let denial = match &parsed.event {
-            AuditEvent::RevealReconciled { reveal, .. } => reveal.denied.as_ref().map(ToString::to_string),
-            AuditEvent::ApprovalDecisionReconciled { decision, .. } => {
+            AuditEvent::Reveals(RevealEvent::RevealReconciled { reveal, .. }) => {
+                reveal.denied.as_ref().map(ToString::to_string)
+            }
+            AuditEvent::Reveals(RevealEvent::ApprovalDecisionReconciled { decision, .. }) => {
                 decision.denied.as_ref().map(ToString::to_string)
             }
             _ => details["denied"].as_str().map(str::to_owned),

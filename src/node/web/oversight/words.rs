@@ -3,10 +3,26 @@
 use std::fmt::Display;
 use std::sync::LazyLock;
 
+use strongroom_domain::approvals::ApprovalEvent;
+use strongroom_domain::backups::BackupEvent;
+use strongroom_domain::cluster::ClusterEvent;
+use strongroom_domain::compliance::ComplianceEvent;
 use strongroom_domain::compliance::Reason;
+use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::computers::exemption::ExemptionRuling;
 use strongroom_domain::computers::reported::DeviceError;
+use strongroom_domain::denials::DenialEvent;
+use strongroom_domain::enrolment::EnrolmentEvent;
+use strongroom_domain::filing::KeyEvent;
+use strongroom_domain::import_log::ImportEvent;
+use strongroom_domain::notify::NotifyEvent;
+use strongroom_domain::people::PersonEvent;
+use strongroom_domain::policy::PolicyEvent;
+use strongroom_domain::reveals::RevealEvent;
+use strongroom_domain::revocation::RevocationEvent;
+use strongroom_domain::ties::TieEvent;
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::TrailEvent;
 use strongroom_values::ids::Identity;
 use strongroom_values::key_state::KeyState;
 use strongroom_values::words::ReasonKind;
@@ -90,100 +106,123 @@ impl Reader {
 pub fn event(event: &AuditEvent, is_denied: bool) -> &'static str {
     use AuditEvent::*;
     match event {
-        Reveal { .. } | RevealReconciled { .. } if is_denied => "Key requested",
-        Reveal { .. } | RevealReconciled { .. } => "Key shown",
-        NodeMoved { .. } => "Node moved",
-        ChangeSalvaged { .. } => "Lost change brought back",
-        UnusualRecovery { .. } => "Unusual recovery",
-        DriveChanged { .. } => "Drive changed by its agent",
-        ControlSwitched { is_on: true } => "Two-person control switched on",
-        ControlSwitched { .. } => "Two-person control switched off",
-        UsersImported { .. } => "Users changed by an import",
-        ClusterUpgraded { .. } => "Cluster upgraded",
-        BlockLifted { .. } => "Block lifted",
-        AccountSwitched { is_enabled: true, .. } => "Account enabled",
-        AccountSwitched { .. } => "Account disabled",
-        RevealRepeated { .. } => "Request for a key repeated",
-        ApprovalAsked { .. } | ApprovalAskReconciled { .. } | RequestMade { .. } => "Approval requested",
-        ApprovalAskedAgain { .. } => "Approval requested again",
-        ApprovalDecided { granted: true, .. } | RequestDecided { granted: true, .. } => "Approval given",
-        ApprovalDecided { .. } | RequestDecided { .. } => "Approval denied",
-        ApprovalDecisionReconciled { decision, .. } => match (&decision.denied, decision.granted) {
-            (Some(_), _) => "Decision not accepted",
-            (None, true) => "Approval given",
-            (None, false) => "Approval denied",
-        },
-        ApprovalRefused { .. } => "Decision not accepted",
-        ApprovalUsed { .. } => "Approval used",
-        ApprovalUsedAgain { .. } => "Approval used a second time",
-        DenialsUnrecorded { .. } => "Further requests denied",
-        EscrowConflict { .. } => "Another key offered under a stored ID",
-        KeyConfirmed { .. } => "New key confirmed",
-        KeySalvaged { .. } => "Lost key brought back",
-        MachinesJoined { .. } => "Two names of a computer joined",
-        PolicySet { .. } => "Rules for showing keys changed",
-        CompliancePolicySet { .. } => "Rules for compliance changed",
-        ExemptionRequested { .. } => "Exemption requested",
-        ExemptionDecided { decision: ExemptionRuling::Grant { .. }, .. } => "Exemption approved",
-        ExemptionDecided { decision: ExemptionRuling::Reject, .. } => "Exemption denied",
-        ExemptionDecided { decision: ExemptionRuling::Revoke, .. } => "Exemption ended",
-        EnrolmentKeyCreated { .. } => "Enrolment key made",
-        EnrolmentKeyRevoked { .. } => "Enrolment key revoked",
-        ComputerEnrolled { .. } | DeviceEnrolled { .. } if is_denied => "Enrolment requested",
-        RevocationListStored { .. } => "Revocation list stored",
-        SignedIn { .. } => "Signed in",
-        ReceiverForgotten { .. } => "Receiver of notifications forgotten",
-        ComputerEnrolled { .. } | DeviceEnrolled { .. } => "Computer enrolled",
-        DeviceRevoked { .. } => "Computer revoked",
-        UserAdded { .. } => "User assigned",
-        UserRemoved { .. } => "User removed",
-        DeviceSettled { accepted: true, .. } => "Device accepted",
-        DeviceSettled { .. } => "Device rejected",
-        MachineReleased { .. } => "Name of a computer released",
-        PersonBound { .. } if is_denied => "Sign-in with the name of another account",
-        PersonBound { .. } => "Account bound to its names",
-        PeopleImported { .. } => "Names of people imported",
-        PersonReleased { .. } => "Name of a person released",
-        AuditExpired { .. } => "Old audit records deleted",
-        PersonForgotten { .. } => "Person erased",
-        ImportBegun { .. } => "Import begun",
-        ImportUndone { .. } => "Import undone",
-        TiesResumed { .. } => "Access of users resumed after a restore",
-        UsersRestored { .. } => "Users from before an import restored",
-        KeyStateChanged { state: KeyState::Disputed, .. } => "Key put in doubt",
-        KeyStateChanged { state: KeyState::Withdrawn, .. } => "Key withdrawn",
-        KeyStateChanged { .. } => "Key put into use",
-        KeyMoved { .. } => "Key moved",
-        MachineRenamed { .. } => "Computer renamed",
-        MachineRetired { .. } => "Computer retired",
-        MachineLost { .. } => "Computer marked as lost",
-        MachineReactivated { .. } => "Computer in use again",
-        RotationRequested { .. } => "New keys requested",
-        PurgeRequested { .. } => "Purge requested",
-        MachinePurged { .. } => "Computer purged",
-        ClusterInitialized => "Cluster created",
-        ClusterRecovered { .. } => "Cluster begun again from one node",
-        ClusterRestored { .. } => "Cluster restored from a backup",
-        NodeAdmitted { .. } => "Node added",
-        JournalMissing { .. } => "Reveals of a removed node may be missing",
-        NodeRemoved { .. } => "Node removed",
-        FeatureLevelRaised { .. } => "Feature level raised",
-        KeyringRotated { .. } => "Data key replaced",
-        DataKeysDropped { .. } => "Old data keys dropped",
-        RecipientRequested { .. } => "Offline recipient requested",
-        RecipientAdded { .. } => "Offline recipient added",
-        RecipientRemoved { key_version: None, .. } => "Request for an offline recipient withdrawn",
-        RecipientRemoved { .. } => "Offline recipient removed",
-        AuthorityAdopted => "Cluster given a CA of its own",
-        Invited { .. } => "Invitation made",
-        InvitationApproved { .. } => "Invitation approved",
-        InvitationWithdrawn { .. } => "Invitation withdrawn",
-        InvitationUsed { node: Some(_), .. } => "Certificate issued to a node",
-        InvitationUsed { .. } => "Access granted",
-        AccessRevoked { .. } => "Access revoked",
-        BackupExported => "Backup downloaded",
-        BackupDrilled { fault: None, .. } => "Restore drill passed",
-        BackupDrilled { .. } => "Restore drill failed",
+        Reveals(RevealEvent::Reveal { .. }) | Reveals(RevealEvent::RevealReconciled { .. }) if is_denied => {
+            "Key requested"
+        }
+        Reveals(RevealEvent::Reveal { .. }) | Reveals(RevealEvent::RevealReconciled { .. }) => "Key shown",
+        Cluster(ClusterEvent::NodeMoved { .. }) => "Node moved",
+        Backups(BackupEvent::ChangeSalvaged { .. }) => "Lost change brought back",
+        Compliance(ComplianceEvent::UnusualRecovery { .. }) => "Unusual recovery",
+        Compliance(ComplianceEvent::DriveChanged { .. }) => "Drive changed by its agent",
+        Approvals(ApprovalEvent::ControlSwitched { is_on: true }) => "Two-person control switched on",
+        Approvals(ApprovalEvent::ControlSwitched { .. }) => "Two-person control switched off",
+        Imports(ImportEvent::UsersImported { .. }) => "Users changed by an import",
+        Cluster(ClusterEvent::ClusterUpgraded { .. }) => "Cluster upgraded",
+        Denials(DenialEvent::BlockLifted { .. }) => "Block lifted",
+        People(PersonEvent::AccountSwitched { is_enabled: true, .. }) => "Account enabled",
+        People(PersonEvent::AccountSwitched { .. }) => "Account disabled",
+        Reveals(RevealEvent::RevealRepeated { .. }) => "Request for a key repeated",
+        Reveals(RevealEvent::ApprovalAsked { .. })
+        | Reveals(RevealEvent::ApprovalAskReconciled { .. })
+        | Approvals(ApprovalEvent::RequestMade { .. }) => "Approval requested",
+        Reveals(RevealEvent::ApprovalAskedAgain { .. }) => "Approval requested again",
+        Reveals(RevealEvent::ApprovalDecided { granted: true, .. })
+        | Approvals(ApprovalEvent::RequestDecided { granted: true, .. }) => "Approval given",
+        Reveals(RevealEvent::ApprovalDecided { .. }) | Approvals(ApprovalEvent::RequestDecided { .. }) => {
+            "Approval denied"
+        }
+        Reveals(RevealEvent::ApprovalDecisionReconciled { decision, .. }) => {
+            match (&decision.denied, decision.granted) {
+                (Some(_), _) => "Decision not accepted",
+                (None, true) => "Approval given",
+                (None, false) => "Approval denied",
+            }
+        }
+        Reveals(RevealEvent::ApprovalRefused { .. }) => "Decision not accepted",
+        Reveals(RevealEvent::ApprovalUsed { .. }) => "Approval used",
+        Reveals(RevealEvent::ApprovalUsedAgain { .. }) => "Approval used a second time",
+        Denials(DenialEvent::DenialsUnrecorded { .. }) => "Further requests denied",
+        Keys(KeyEvent::EscrowConflict { .. }) => "Another key offered under a stored ID",
+        Keys(KeyEvent::KeyConfirmed { .. }) => "New key confirmed",
+        Keys(KeyEvent::KeySalvaged { .. }) => "Lost key brought back",
+        Computers(ComputerEvent::MachinesJoined { .. }) => "Two names of a computer joined",
+        Policy(PolicyEvent::PolicySet { .. }) => "Rules for showing keys changed",
+        Compliance(ComplianceEvent::CompliancePolicySet { .. }) => "Rules for compliance changed",
+        Compliance(ComplianceEvent::ExemptionRequested { .. }) => "Exemption requested",
+        Compliance(ComplianceEvent::ExemptionDecided { decision: ExemptionRuling::Grant { .. }, .. }) => {
+            "Exemption approved"
+        }
+        Compliance(ComplianceEvent::ExemptionDecided { decision: ExemptionRuling::Reject, .. }) => {
+            "Exemption denied"
+        }
+        Compliance(ComplianceEvent::ExemptionDecided { decision: ExemptionRuling::Revoke, .. }) => {
+            "Exemption ended"
+        }
+        Enrolment(EnrolmentEvent::EnrolmentKeyCreated { .. }) => "Enrolment key made",
+        Enrolment(EnrolmentEvent::EnrolmentKeyRevoked { .. }) => "Enrolment key revoked",
+        Enrolment(EnrolmentEvent::ComputerEnrolled { .. })
+        | Enrolment(EnrolmentEvent::DeviceEnrolled { .. })
+            if is_denied =>
+        {
+            "Enrolment requested"
+        }
+        Revocation(RevocationEvent::RevocationListStored { .. }) => "Revocation list stored",
+        People(PersonEvent::SignedIn { .. }) => "Signed in",
+        Notify(NotifyEvent::ReceiverForgotten { .. }) => "Receiver of notifications forgotten",
+        Enrolment(EnrolmentEvent::ComputerEnrolled { .. })
+        | Enrolment(EnrolmentEvent::DeviceEnrolled { .. }) => "Computer enrolled",
+        Enrolment(EnrolmentEvent::DeviceRevoked { .. }) => "Computer revoked",
+        Ties(TieEvent::UserAdded { .. }) => "User assigned",
+        Ties(TieEvent::UserRemoved { .. }) => "User removed",
+        Computers(ComputerEvent::DeviceSettled { accepted: true, .. }) => "Device accepted",
+        Computers(ComputerEvent::DeviceSettled { .. }) => "Device rejected",
+        Computers(ComputerEvent::MachineReleased { .. }) => "Name of a computer released",
+        People(PersonEvent::PersonBound { .. }) if is_denied => "Sign-in with the name of another account",
+        People(PersonEvent::PersonBound { .. }) => "Account bound to its names",
+        People(PersonEvent::PeopleImported { .. }) => "Names of people imported",
+        People(PersonEvent::PersonReleased { .. }) => "Name of a person released",
+        Trail(TrailEvent::AuditExpired { .. }) => "Old audit records deleted",
+        People(PersonEvent::PersonForgotten { .. }) => "Person erased",
+        Imports(ImportEvent::ImportBegun { .. }) => "Import begun",
+        Imports(ImportEvent::ImportUndone { .. }) => "Import undone",
+        Ties(TieEvent::TiesResumed { .. }) => "Access of users resumed after a restore",
+        Ties(TieEvent::UsersRestored { .. }) => "Users from before an import restored",
+        Keys(KeyEvent::KeyStateChanged { state: KeyState::Disputed, .. }) => "Key put in doubt",
+        Keys(KeyEvent::KeyStateChanged { state: KeyState::Withdrawn, .. }) => "Key withdrawn",
+        Keys(KeyEvent::KeyStateChanged { .. }) => "Key put into use",
+        Keys(KeyEvent::KeyMoved { .. }) => "Key moved",
+        Computers(ComputerEvent::MachineRenamed { .. }) => "Computer renamed",
+        Computers(ComputerEvent::MachineRetired { .. }) => "Computer retired",
+        Computers(ComputerEvent::MachineLost { .. }) => "Computer marked as lost",
+        Computers(ComputerEvent::MachineReactivated { .. }) => "Computer in use again",
+        Keys(KeyEvent::RotationRequested { .. }) => "New keys requested",
+        Computers(ComputerEvent::PurgeRequested { .. }) => "Purge requested",
+        Computers(ComputerEvent::MachinePurged { .. }) => "Computer purged",
+        Cluster(ClusterEvent::ClusterInitialized) => "Cluster created",
+        Backups(BackupEvent::ClusterRecovered { .. }) => "Cluster begun again from one node",
+        Backups(BackupEvent::ClusterRestored { .. }) => "Cluster restored from a backup",
+        Cluster(ClusterEvent::NodeAdmitted { .. }) => "Node added",
+        Cluster(ClusterEvent::JournalMissing { .. }) => "Reveals of a removed node may be missing",
+        Cluster(ClusterEvent::NodeRemoved { .. }) => "Node removed",
+        Cluster(ClusterEvent::FeatureLevelRaised { .. }) => "Feature level raised",
+        Cluster(ClusterEvent::KeyringRotated { .. }) => "Data key replaced",
+        Cluster(ClusterEvent::DataKeysDropped { .. }) => "Old data keys dropped",
+        Cluster(ClusterEvent::RecipientRequested { .. }) => "Offline recipient requested",
+        Cluster(ClusterEvent::RecipientAdded { .. }) => "Offline recipient added",
+        Cluster(ClusterEvent::RecipientRemoved { key_version: None, .. }) => {
+            "Request for an offline recipient withdrawn"
+        }
+        Cluster(ClusterEvent::RecipientRemoved { .. }) => "Offline recipient removed",
+        Cluster(ClusterEvent::AuthorityAdopted) => "Cluster given a CA of its own",
+        People(PersonEvent::Invited { .. }) => "Invitation made",
+        People(PersonEvent::InvitationApproved { .. }) => "Invitation approved",
+        People(PersonEvent::InvitationWithdrawn { .. }) => "Invitation withdrawn",
+        People(PersonEvent::InvitationUsed { node: Some(_), .. }) => "Certificate issued to a node",
+        People(PersonEvent::InvitationUsed { .. }) => "Access granted",
+        People(PersonEvent::AccessRevoked { .. }) => "Access revoked",
+        Backups(BackupEvent::BackupExported) => "Backup downloaded",
+        Backups(BackupEvent::BackupDrilled { fault: None, .. }) => "Restore drill passed",
+        Backups(BackupEvent::BackupDrilled { .. }) => "Restore drill failed",
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) fn convert(
     if machine.users.is_empty() {
         return Ok(evidence);
     }
-    let (keys, contact) = (keys_of(rows, machine)?, computers::last_contact(rows, &machine.id)?);
+    let (keys, contact) = (keys_of(rows, &machine.id)?, computers::last_contact(rows, &machine.id)?);
     let enrolled = devices_of(rows, &machine.id)?.into_iter().find(|device| !device.is_revoked);
     if let Some((device, cluster)) = enrolled.as_ref().zip(cluster::cluster(rows)?) {
         let identity =

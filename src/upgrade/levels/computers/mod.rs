@@ -100,7 +100,7 @@ impl Upgrade {
         if evidence.usage.is_none() && machine.first_seen <= self.raised_at {
             level_12::infer_installations(&mut computer, state, self.raised_at)?;
         }
-        let (keys, mut pasts) = (all_keys_of(state, machine)?, Vec::new());
+        let (keys, mut pasts) = (all_keys_of(state, &machine.id)?, Vec::new());
         for id in keys.iter().map(|stored| stored.key.id) {
             let row_key = KeyEvidence::row_key(id.0.as_bytes());
             if let Some(past) = KeyEvidence::read(state, &row_key)? {

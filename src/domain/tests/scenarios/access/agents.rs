@@ -1,6 +1,6 @@
 //! What agents say of their own work, and the recoveries that may be their fault.
 
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::compliance::ComplianceEvent;
 use strongroom_domain::compliance::upload::Contact;
 use strongroom_domain::computers::devices::agent_record::RecoveryCause::{AfterChange, TwiceInAWeek};
 use strongroom_domain::computers::devices::agent_record::{AgentRecord, RecoveryCause};
@@ -14,6 +14,7 @@ use strongroom_domain::reveals::journal::degraded::{PendingEntries, Situation, j
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::testing::SameBytes;
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_domain::{computers, corrections};
 use strongroom_values::ids::{JournalPlace, LogPosition};
 use strongroom_values::tally::HOUR_MS;
@@ -55,7 +56,7 @@ impl Fleet {
     /// The cause in each audit record of an unusual recovery.
     pub(super) fn alarms(&self) -> Vec<RecoveryCause> {
         let cause = |record: AuditRecord| match record.event {
-            AuditEvent::UnusualRecovery { cause, .. } => Some(cause),
+            AuditEvent::Compliance(ComplianceEvent::UnusualRecovery { cause, .. }) => Some(cause),
             _ => None,
         };
         AuditRecord::after(&self.replica.state, 0, 999).unwrap().into_iter().filter_map(cause).collect()
@@ -103,7 +104,12 @@ fn a_change_is_audited_once_and_a_flood_of_them_once_in_ten_minutes() {
     let mut fleet = Fleet::with_agent();
     let audited = |fleet: &Fleet| {
         let trail = AuditRecord::after(&fleet.replica.state, 0, 999).unwrap();
-        trail.iter().filter(|record| matches!(record.event, AuditEvent::DriveChanged { .. })).count()
+        trail
+            .iter()
+            .filter(|record| {
+                matches!(record.event, AuditEvent::Compliance(ComplianceEvent::DriveChanged { .. }))
+            })
+            .count()
     };
     let own = changed(fleet.now);
     for days in [0, 1] {

@@ -182,10 +182,7 @@ fn only_an_officer_changes_assignments_and_a_retry_leaves_one_record() {
     }
     let records = |fleet: &Fleet| audit::heads(&fleet.replica.state).unwrap().audit.sequence;
     let (before, command) = (records(&fleet), fleet.command(&caller(Role::Officer, "olga"), action()));
-    assert_eq!(
-        [fleet.replica.again(&command), fleet.replica.again(&command)],
-        [Reply::AccessChanged, Reply::AccessChanged]
-    );
+    assert_eq!([fleet.replica.again(&command), fleet.replica.again(&command)], [Reply::Done, Reply::Done]);
     assert_eq!(records(&fleet), before + 1);
 }
 

@@ -1,12 +1,12 @@
 //! Typed credentials and denials.
 
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::callers::denial::{Denial, DenialCause};
 use strongroom_domain::callers::scope::Scope;
 use strongroom_domain::callers::source::Credential;
 use strongroom_domain::dispatch::{Answer, Command};
 use strongroom_domain::state::record::{decode, encode};
 use strongroom_domain::testing::{SameBytes, reveal};
+use strongroom_domain::trail::AuditRecord;
 use strongroom_values::ids::LogPosition;
 
 use super::*;

@@ -240,7 +240,7 @@ fn the_users_of_a_computer_get_no_key_of_a_visiting_or_removable_disk() {
         fleet.change("PC-2", MachineChange::AddUser(user(BEN)));
         assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2, 4]));
         let machine = computers::machine(&fleet.replica.state, &id("PC-2")).unwrap().unwrap();
-        assert_eq!(keys_of(&fleet.replica.state, &machine).unwrap().len(), 3, "no copy of key 1");
+        assert_eq!(keys_of(&fleet.replica.state, &machine.id).unwrap().len(), 3, "no copy of key 1");
     }
 }
 

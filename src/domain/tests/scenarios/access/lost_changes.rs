@@ -1,11 +1,11 @@
 //! Endings and enrolments that come back to a cluster which has lost them.
 
-use strongroom_domain::audit::{AuditRecord, line};
+use strongroom_domain::backups::BackupEvent;
 use strongroom_domain::callers::invitee::Invitee;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::people::invitations::InvitationAction;
 use strongroom_domain::salvage::Change;
-use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 
 use super::losing::*;
 use super::*;
@@ -28,11 +28,11 @@ fn a_revoked_person_stays_revoked_and_nobody_gains_a_role() {
     assert_eq!(fleet.staff(), ["ivan (operator)"]);
     let trail = AuditRecord::after(&fleet.replica.state, 0, 99).unwrap();
     let is_hers = |record: &&AuditRecord| {
-        matches!(&record.event, AuditEvent::ChangeSalvaged { about, made_by: Some(by), .. }
+        matches!(&record.event, AuditEvent::Backups(BackupEvent::ChangeSalvaged { about, made_by: Some(by), .. })
             if about == "hanna" && by.name == "olga")
     };
     let record = trail.iter().find(is_hers).unwrap();
-    assert_eq!(line::read(&record.line()).unwrap(), (record.clone(), record.hash()));
+    assert_eq!(AuditRecord::from_line(&record.line()).unwrap(), (record.clone(), record.hash()));
 }
 
 #[test]

@@ -250,7 +250,7 @@ impl Fleet {
 
     #[track_caller]
     fn change(&mut self, machine: &str, change: MachineChange) {
-        assert_eq!(self.try_as_officer(AccessAction::Change(id(machine), change)), Reply::AccessChanged);
+        assert_eq!(self.try_as_officer(AccessAction::Change(id(machine), change)), Reply::Done);
     }
 
     #[track_caller]
@@ -286,7 +286,7 @@ impl Fleet {
             }),
         );
         let action = AccessAction::SignIn(user(names[0]), names[1..].iter().copied().map(user).collect());
-        self.try_to(&by, Action::Access(action)) == Reply::AccessChanged
+        self.try_to(&by, Action::Access(action)) == Reply::Done
     }
 
     fn decide(&self, by: &Identity, named: Option<&UserName>, number: u128) -> Disclosure {
@@ -369,7 +369,7 @@ impl Fleet {
     fn unproved(&self, machine: &str) -> Vec<u128> {
         let record =
             strongroom_domain::computers::machine(&self.replica.state, &id(machine)).unwrap().unwrap();
-        let keys = keys_of(&self.replica.state, &record).unwrap();
+        let keys = keys_of(&self.replica.state, &record.id).unwrap();
         self.access(machine).unproved_keys(&keys).iter().map(|key| key.id.0.as_u128()).collect()
     }
 

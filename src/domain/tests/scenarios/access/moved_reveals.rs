@@ -1,13 +1,15 @@
 //! A reveal stays in the reports of every machine that its key has belonged to.
 
-use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::audit;
+use strongroom_domain::audit::EventKind;
 use strongroom_domain::computers::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::corrections::Correction;
+use strongroom_domain::import_log::ImportEvent;
 use strongroom_domain::keys;
 use strongroom_domain::reports::{AuditedRequest, RecoveryFilter};
 use strongroom_domain::testing::plain;
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_domain::trail::query::{Filter, Window};
 use strongroom_trail::line::LINE_MAX_BYTES;
 use strongroom_values::limits::USERS_MAX;
@@ -133,7 +135,8 @@ fn an_import_of_users_is_found_by_each_of_its_machines_and_users() {
     });
     fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(plain(rows)));
     let imports = |filter: Filter| {
-        let is_import = |own: &&AuditRecord| matches!(own.event, AuditEvent::UsersImported { .. });
+        let is_import =
+            |own: &&AuditRecord| matches!(own.event, AuditEvent::Imports(ImportEvent::UsersImported { .. }));
         records(&fleet, &filter).iter().filter(is_import).count()
     };
     assert_eq!(["ceo-1", "OWN-PC", "OTHER"].map(|machine| imports(about(machine, &[]))), [1, 1, 0]);
@@ -157,7 +160,7 @@ fn the_records_of_a_large_import_fit_into_the_lines_of_an_export() {
     let mut listed = 0;
     for record in records(&fleet, &Filter::default()) {
         assert!(record.line().len() <= LINE_MAX_BYTES);
-        if let AuditEvent::UsersImported { machines, .. } = record.event {
+        if let AuditEvent::Imports(ImportEvent::UsersImported { machines, .. }) = record.event {
             listed += machines.len();
         }
     }

@@ -1,8 +1,8 @@
 //! Accounts at the identity provider, and the names of a person.
 
-use strongroom_domain::audit::{AuditRecord, line};
 use strongroom_domain::import_log::ImportOutcome;
 use strongroom_domain::people::{Person, sessions};
+use strongroom_domain::trail::AuditRecord;
 use strongroom_domain::{state, testing};
 
 use super::*;
@@ -34,7 +34,7 @@ fn a_successor_is_refused_until_the_name_is_released_and_then_gets_nothing_of_th
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
     fleet.escrow_for(&laptop, 1, ADA);
     assert!(fleet.signs_in("leaver", &[UPN, ADA]) && !fleet.signs_in("successor", &[UPN, ADA]));
-    assert_eq!((fleet.gets(UPN), fleet.release(UPN, false)), (vec![1], Reply::AccessChanged));
+    assert_eq!((fleet.gets(UPN), fleet.release(UPN, false)), (vec![1], Reply::Done));
     assert!(fleet.signs_in("successor", &[UPN, ADA]));
     // The laptop in the drawer, and a stale directory, still name the leaver.
     fleet.sign_ins(&laptop, &[ADA], &[1]);
@@ -58,10 +58,7 @@ fn the_same_person_with_a_new_account_keeps_the_machines() {
 fn a_name_on_many_machines_is_released_in_steps() {
     let mut fleet = Fleet::new();
     (0..300).for_each(|number| fleet.import_users(&format!("PC-{number}"), &[ADA]));
-    assert_eq!(
-        [fleet.release(ADA, false), fleet.release(ADA, false)],
-        [Reply::Unfinished, Reply::AccessChanged]
-    );
+    assert_eq!([fleet.release(ADA, false), fleet.release(ADA, false)], [Reply::Unfinished, Reply::Done]);
     assert_eq!(fleet.replica.state.count(state::Table::UserMachine), 0);
     assert!(matches!(fleet.release(ADA, false), Reply::Refused(_)));
 }
@@ -153,7 +150,7 @@ fn records_carry_the_subject_and_wider_names_and_verify_as_text() {
             (&fields["address"], &fields["subject"]),
             (&"192.0.2.7".into(), &serde_json::json!(by.1.subject()))
         );
-        assert!(line::read(&text) == Ok((record.clone(), record.hash())));
+        assert!(AuditRecord::from_line(&text) == Ok((record.clone(), record.hash())));
         assert!(testing::is_hashed_as_text(&record));
     }
 }
@@ -199,7 +196,7 @@ fn a_removal_or_a_release_ends_all_names_of_a_windows_user() {
     for (name, is_release) in ADA_ON_WINDOWS.into_iter().flat_map(|name| [(name, false), (name, true)]) {
         let mut fleet = Fleet::windows_pc(&[BEN_ON_WINDOWS, ADA_ON_WINDOWS]);
         if is_release {
-            assert_eq!(fleet.release(name, false), Reply::AccessChanged);
+            assert_eq!(fleet.release(name, false), Reply::Done);
         } else {
             fleet.change("PC-1", MachineChange::RemoveUser(user(name)));
         }

@@ -79,7 +79,7 @@ fn follow(fleet: &mut Fleet, steps: &[Step]) {
             Rename => correct(fleet, Correction::Rename { machine, to: id("PC-2") }),
             SignIns => fleet.sign_ins(&named("PC-1"), &[ADA], &[1]),
             Remove => fleet.change(machine.as_str(), MachineChange::RemoveUser(user(ADA))),
-            Release => assert_eq!(fleet.release(UPN, false), Reply::AccessChanged),
+            Release => assert_eq!(fleet.release(UPN, false), Reply::Done),
             Forget(name) => correct(fleet, Correction::Forget { name: user(name), machines: vec![machine] }),
         }
     }

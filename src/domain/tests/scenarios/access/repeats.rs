@@ -1,14 +1,15 @@
 //! How long a reveal may be repeated without a new record, with a quorum and without.
 
-use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::audit;
 use strongroom_domain::backups::commands::BackupAction;
-use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::RevealEvent;
+use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_domain::reveals::decide::REPEAT_MAX_MS;
 use strongroom_domain::reveals::journal::JournalEntry;
 use strongroom_domain::reveals::journal::degraded::{
     DegradedOutcome, PendingEntries, Situation, judge_reveal,
 };
-use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{JournalPlace, LogPosition};
 
 use super::*;
@@ -90,7 +91,7 @@ fn a_reveal_that_was_committed_too_is_recorded_once_if_the_clock_of_its_node_was
     let place = JournalPlace { journal: Uuid::nil(), sequence: 1 };
     fleet.run(&caller(Role::Node, "1"), Action::Reconcile(JournalEntry { place, previous: [0; 32], what }));
     let last = AuditRecord::after(&fleet.replica.state, 0, 99).unwrap().pop().unwrap();
-    assert!(matches!(last.event, AuditEvent::RevealRepeated { .. }), "{last:?}");
+    assert!(matches!(last.event, AuditEvent::Reveals(RevealEvent::RevealRepeated { .. })), "{last:?}");
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Keys that come back to a cluster which has lost the history around them.
 
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::computers::names::domain_of;
 use strongroom_domain::corrections::Correction;
+use strongroom_domain::filing::KeyEvent;
 use strongroom_domain::keys;
 use strongroom_domain::salvage::keys::{SalvagedKey, salvaged};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 
 use super::*;
 
@@ -92,7 +93,9 @@ fn an_officer_releases_a_returned_key_with_one_audit_record() {
         fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
         assert_eq!(fleet.gets(ADA), [1]);
         let trail: Vec<AuditRecord> = fleet.replica.state.all().unwrap();
-        let is_change = |record: &&AuditRecord| matches!(record.event, AuditEvent::KeyStateChanged { .. });
+        let is_change = |record: &&AuditRecord| {
+            matches!(record.event, AuditEvent::Keys(KeyEvent::KeyStateChanged { .. }))
+        };
         assert_eq!(trail.iter().filter(is_change).count(), 1);
     }
 }

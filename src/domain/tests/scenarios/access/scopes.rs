@@ -10,7 +10,7 @@ use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::people::invitations::InvitationAction;
 use strongroom_domain::reports::MachineFilter;
-use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_domain::reveals::journal::degraded::{
     PendingEntries, Situation, judge_approval, judge_reveal,
 };
@@ -145,7 +145,7 @@ fn an_undo_takes_back_the_unit_that_its_import_gave_but_no_need_of_approvals() {
         let labels = ["PC-2", "PC-4"]
             .map(|name| MachineLabel::read(id(name), "", "", "").in_unit("corp.example/Sites/Berlin"));
         let command = fleet.command(&importer, Action::Access(AccessAction::Label(labels.to_vec())));
-        assert_eq!(fleet.replica.again(&command), Reply::AccessChanged);
+        assert_eq!(fleet.replica.again(&command), Reply::Done);
         let machines = vec![id("PC-2"), id("PC-4")];
         let undo = Correction::UndoImport { import: command.request, keys: Vec::new(), machines };
         (fleet, Action::Correct(undo))

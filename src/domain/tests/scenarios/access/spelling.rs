@@ -44,7 +44,7 @@ fn the_successor_to_both_names_inherits_nothing() {
     for mut fleet in linked() {
         fleet.import_key_of(1, ADA);
         fleet.import_key_of(2, UPN);
-        assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
+        assert_eq!(fleet.release(UPN, false), Reply::Done);
         assert!(fleet.signs_in("successor", &[UPN, ADA]));
         for name in [UPN, ADA, UPN] {
             fleet.import_key_of(2, name);

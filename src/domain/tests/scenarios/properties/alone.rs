@@ -4,20 +4,20 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use strongroom_domain::audit::{self, AuditRecord};
+use strongroom_domain::audit;
 use strongroom_domain::callers::source::RecordedSource;
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::policy::commands::SetPolicy;
-use strongroom_domain::reveals::Reveal;
-use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_domain::reveals::decide::RevealRequest;
 use strongroom_domain::reveals::journal::degraded::{
     PendingEntries, Situation, judge_approval, judge_reveal,
 };
 use strongroom_domain::reveals::journal::{self, DegradedAsk, DegradedReveal, JournalEntry, JournalEvent};
+use strongroom_domain::reveals::{Reveal, RevealEvent};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{TestReplica, command, escrow, identity};
-use strongroom_domain::trail::{AuditEvent, follow};
+use strongroom_domain::trail::{AuditEvent, AuditRecord, follow};
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp};
 use uuid::Uuid;
@@ -313,10 +313,10 @@ proptest! {
         prop_assert_eq!(follow(&records, ChainHead::default()), Ok(head));
         let mut on_record: BTreeMap<JournalPlace, usize> = BTreeMap::new();
         for record in &records {
-            if let AuditEvent::RevealReconciled { place, .. }
-            | AuditEvent::ApprovalAskReconciled { place, .. }
-            | AuditEvent::ApprovalDecisionReconciled { place, .. }
-            | AuditEvent::RevealRepeated { place, .. } = &record.event
+            if let AuditEvent::Reveals(RevealEvent::RevealReconciled { place, .. })
+            | AuditEvent::Reveals(RevealEvent::ApprovalAskReconciled { place, .. })
+            | AuditEvent::Reveals(RevealEvent::ApprovalDecisionReconciled { place, .. })
+            | AuditEvent::Reveals(RevealEvent::RevealRepeated { place, .. }) = &record.event
             {
                 *on_record.entry(*place).or_default() += 1;
             }

@@ -6,19 +6,17 @@ use strongroom_domain::backups::recover::RecoverCluster;
 use strongroom_domain::callers::source::RecordedSource;
 use strongroom_domain::cluster::members::{AdmitNode, RemoveNode};
 use strongroom_domain::cluster::reseal::{Reseal, ResealedKey, sealed_digest};
-use strongroom_domain::cluster::{self, KeyringRecord};
 use strongroom_domain::compliance::exemptions::{DecideExemption, RequestExemption};
 use strongroom_domain::compliance::upload::Contact;
-use strongroom_domain::computers;
 use strongroom_domain::computers::exemption::{Exemption, ExemptionRuling};
 use strongroom_domain::dispatch::{Action, Command};
 use strongroom_domain::escrow::Escrow;
 use strongroom_domain::filing::rotation::ConfirmKey;
 use strongroom_domain::imports::key_rows::ImportedKey;
-use strongroom_domain::keys::{self, KeyHistory, KeyRecord};
+use strongroom_domain::keys::{self, KeyHistory, KeyRecord, KeyringRecord};
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reveals::Reveal;
-use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_domain::reveals::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge,
 };
@@ -26,6 +24,7 @@ use strongroom_domain::salvage::keys::SalvagedKey;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{self, imported, initialize, keyring, node, plain};
+use strongroom_domain::{cluster, computers};
 use strongroom_values::ids::{
     ClusterId, Identity, JournalPlace, KeyId, LogPosition, RequestId, Role, Timestamp,
 };

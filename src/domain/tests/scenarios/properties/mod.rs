@@ -8,7 +8,7 @@ mod names;
 mod rotation;
 
 use proptest::prelude::*;
-use strongroom_domain::audit::{self, AuditRecord, Heads};
+use strongroom_domain::audit::{self, Heads};
 use strongroom_domain::callers::{self, Operation};
 use strongroom_domain::compliance::upload::UploadOutcome;
 use strongroom_domain::computers::reported::Merged;
@@ -21,10 +21,12 @@ use strongroom_domain::imports::key_rows::EscrowAnswer;
 use strongroom_domain::keys::sealer::NoSealer;
 use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::keys::{self, KeyHistory, KeyRecord, MachineKey};
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::salvage::keys::SalvageOutcome;
 use strongroom_domain::search::{self, find};
 use strongroom_domain::state::Table;
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_domain::trail::{AuditEvent, follow};
 use strongroom_domain::{cluster, policy};
 use strongroom_trail::ChainHead;
@@ -280,7 +282,8 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
             let behind = keys.iter().filter(|key| Some(key.id) <= pass.after || pass.done);
             let old = behind.filter(|key| key.sealed.key_version < pass.key_version).count() as u64;
             prop_assert!(old <= pass.left, "{old} of those looked at are under older data keys, {} known", pass.left);
-            if reply == Reply::DataKeysDropped || (pass.dropped && pass.key_version == current) {
+            let is_dropped = matches!((&command.action, reply), (Action::DropDataKeys(_), Reply::Done));
+            if is_dropped || (pass.dropped && pass.key_version == current) {
                 prop_assert!(keys.iter().all(|key| key.is_sealed_under(current)));
             }
         }
@@ -312,7 +315,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
             let followed = policy::policy(&state).unwrap();
             if shown.position.index == index && followed.needs_approval(&machine.id) {
                 let record = AuditRecord::after(&state, shown.audit_sequence - 2, 1).unwrap().remove(0);
-                let AuditEvent::ApprovalUsed { granted_by, .. } = record.event else { panic!("unapproved") };
+                let AuditEvent::Reveals(RevealEvent::ApprovalUsed { granted_by, .. }) = record.event else { panic!("unapproved") };
                 prop_assert_ne!(granted_by.person(), command.by.person());
             }
             let record = AuditRecord::after(&state, shown.audit_sequence - 1, 1).unwrap().remove(0);

@@ -1,18 +1,24 @@
 //! Summaries of bulk actions, from audit records to the messages that are sent.
 
+use strongroom_domain::approvals::ApprovalEvent;
 use strongroom_domain::approvals::Listed;
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::compliance::ComplianceEvent;
+use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::computers::exemption::ExemptionRuling;
 use strongroom_domain::computers::life::RetiredBy;
+use strongroom_domain::import_log::ImportEvent;
 use strongroom_domain::policy::document::Policy;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::reveals::many::wave::Wave;
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::identity;
+use strongroom_domain::ties::TieEvent;
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_values::ids::{KeyId, LogPosition, MachineId, Role, Timestamp};
 use uuid::Uuid;
 
@@ -77,12 +83,17 @@ fn pc(number: u32) -> MachineId {
 
 fn exempt(number: u32, reason: &str) -> AuditEvent {
     let (exemption, reason) = (RequestId(Uuid::from_u128(number.into())), reason.to_owned());
-    AuditEvent::ExemptionRequested { exemption, machine: pc(number), reason, until: None }
+    AuditEvent::Compliance(ComplianceEvent::ExemptionRequested {
+        exemption,
+        machine: pc(number),
+        reason,
+        until: None,
+    })
 }
 
 fn retire(number: u32) -> AuditEvent {
     let (cause, reason) = (RetiredBy::Officer, "sold".to_owned());
-    AuditEvent::MachineRetired { machine: pc(number), cause, reason }
+    AuditEvent::Computers(ComputerEvent::MachineRetired { machine: pc(number), cause, reason })
 }
 
 /// The two records of a reveal with this `approval`.
@@ -90,8 +101,21 @@ fn reveal(number: u32, key: u32, approval: RequestId) -> [AuditEvent; 2] {
     let (key_id, by) = (KeyId(Uuid::from_u128(key.into())), identity(Role::Officer, "ann"));
     let (asked_by, granted_by, reason) = (by.clone(), by, "outage".to_owned());
     [
-        AuditEvent::ApprovalUsed { approval, key_id, machine: pc(number), user: None, asked_by, granted_by },
-        AuditEvent::Reveal { key_id, machine: Some(pc(number)), user: None, reason, denied: None },
+        AuditEvent::Reveals(RevealEvent::ApprovalUsed {
+            approval,
+            key_id,
+            machine: pc(number),
+            user: None,
+            asked_by,
+            granted_by,
+        }),
+        AuditEvent::Reveals(RevealEvent::Reveal {
+            key_id,
+            machine: Some(pc(number)),
+            user: None,
+            reason,
+            denied: None,
+        }),
     ]
 }
 
@@ -154,8 +178,9 @@ fn a_summary_says_who_did_what_to_which_computers() {
 #[test]
 fn a_summary_of_assignments_names_the_users() {
     let mut trail = Trail::mail();
-    let assign =
-        |user: &str| AuditEvent::UserAdded { machine: pc(1), user: user.parse().unwrap(), key_id: None };
+    let assign = |user: &str| {
+        AuditEvent::Ties(TieEvent::UserAdded { machine: pc(1), user: user.parse().unwrap(), key_id: None })
+    };
     trail.record("ann", [r"CORP\alice", r"CORP\ann"].map(assign));
     trail.pass(2 * QUIET);
     assert_eq!(trail.openings(), ["ann (officer) assigned users to PC-0001"]);
@@ -166,7 +191,12 @@ fn a_summary_of_assignments_names_the_users() {
 fn other_people_reasons_and_decisions_get_their_own_summaries() {
     let decide = |number, decision| {
         let (exemption, asked_by) = (MANY_KEYS, identity(Role::Helpdesk, "dan"));
-        AuditEvent::ExemptionDecided { exemption, machine: pc(number), asked_by, decision }
+        AuditEvent::Compliance(ComplianceEvent::ExemptionDecided {
+            exemption,
+            machine: pc(number),
+            asked_by,
+            decision,
+        })
     };
     let mut trail = Trail::mail();
     for number in 1..=3 {
@@ -197,7 +227,7 @@ fn single_reveals_are_neither_held_nor_merged_with_a_reveal_of_many_keys() {
     // Each computer has two keys.
     trail.record("ann", (0..100).flat_map(|key| reveal(key / 2, key, MANY_KEYS)));
     trail.record("ann", (200..202).flat_map(|key| reveal(key, key, RequestId(Uuid::from_u128(key.into())))));
-    trail.record("ann", [AuditEvent::ControlSwitched { is_on: false }]);
+    trail.record("ann", [AuditEvent::Approvals(ApprovalEvent::ControlSwitched { is_on: false })]);
     trail.record("ann", (100..200).flat_map(|key| reveal(key / 2, key, MANY_KEYS)));
     trail.pass(SECOND);
     let single = "A recovery key was shown";
@@ -232,15 +262,20 @@ fn an_import_and_the_approvals_of_a_list_count_their_computers() {
     for batch in [0..200, 200..450] {
         let machines =
             batch.map(|number| Listed { machine: pc(number), users: Default::default() }).collect();
-        trail.record("ann", [AuditEvent::UsersImported { import: Some(MANY_KEYS), machines }]);
+        trail.record(
+            "ann",
+            [AuditEvent::Imports(ImportEvent::UsersImported { import: Some(MANY_KEYS), machines })],
+        );
     }
-    let decided = (1..=40).rev().map(|machines| AuditEvent::RequestDecided {
-        request: RequestId(Uuid::from_u128(machines.into())),
-        kind: "end-loss".to_owned(),
-        what: "declare lost machines found".to_owned(),
-        machines,
-        asked_by: identity(Role::Officer, "ann"),
-        granted: true,
+    let decided = (1..=40).rev().map(|machines| {
+        AuditEvent::Approvals(ApprovalEvent::RequestDecided {
+            request: RequestId(Uuid::from_u128(machines.into())),
+            kind: "end-loss".to_owned(),
+            what: "declare lost machines found".to_owned(),
+            machines,
+            asked_by: identity(Role::Officer, "ann"),
+            granted: true,
+        })
     });
     trail.record("bob", decided);
     trail.pass(2 * QUIET);
@@ -258,7 +293,10 @@ fn a_request_is_held_while_its_list_grows_unless_it_is_for_keys() {
     for (kind, held) in [("purge", 3 * SECOND + QUIET), ("reveal-many", Duration::ZERO)] {
         let (mut trail, asked_by) = (Trail::mail(), identity(Role::Officer, "ann"));
         let (request, kind, what) = (MANY_KEYS, kind.to_owned(), String::new());
-        trail.record("ann", [AuditEvent::RequestMade { request, kind, what, asked_by }]);
+        trail.record(
+            "ann",
+            [AuditEvent::Approvals(ApprovalEvent::RequestMade { request, kind, what, asked_by })],
+        );
         assert_eq!(trail.run.queue.requests(), [request]);
         for second in 0..20 {
             let list = [(request, second.min(3).to_string())];
@@ -320,7 +358,7 @@ fn the_names_in_a_summary_count_towards_the_bound_of_the_queue() {
         assert!(batch > 100 || trail.run.queue.has_room());
         let listed = |number: u32| Listed { machine: pc(1_000 * batch + number), users: Default::default() };
         let machines = (0..1_000).map(listed).collect();
-        trail.record("ann", [AuditEvent::UsersImported { import: None, machines }]);
+        trail.record("ann", [AuditEvent::Imports(ImportEvent::UsersImported { import: None, machines })]);
     }
     assert!(!trail.run.queue.has_room());
 }

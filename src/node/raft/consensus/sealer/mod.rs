@@ -2,9 +2,8 @@
 
 use std::cell::Cell;
 
-use strongroom_domain::cluster::KeyringRecord;
-use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sealer::{KeyPlace, Sealer, Sealing};
+use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_domain::state::StateError;
 use strongroom_values::sealed::sealed_bytes;
 

@@ -55,7 +55,7 @@ async fn the_leader_moves_a_page_of_keys_in_each_entry_and_they_open_in_their_ne
     let (follower, to) = (&running[1].node, "PC-2".parse::<MachineId>().unwrap());
     let rename = Correction::Rename { machine: "PC-1".parse().unwrap(), to: to.clone() };
     let rename = by_officer(follower, Action::Correct(rename));
-    for (reply, moved) in [(Reply::Unfinished, REFILED_PER_ENTRY_MAX), (Reply::Corrected, keys.len())] {
+    for (reply, moved) in [(Reply::Unfinished, REFILED_PER_ENTRY_MAX), (Reply::Done, keys.len())] {
         let committed = follower.propose(&rename).await.unwrap();
         follower.wait_applied(committed.position.index).await.unwrap();
         let there = keys.iter().filter(|key| machine_of(follower, **key) == to).count();

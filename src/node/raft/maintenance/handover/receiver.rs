@@ -1,6 +1,6 @@
 //! The side of the successor: it commits what it lacks.
 
-use strongroom_domain::cluster::KeyringRecord;
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::salvage::keys::SalvagedKey;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::proto::peer::{HandOverRequest, HandOverResponse};

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use serde_json::Value;
-use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::audit::EventKind;
 use strongroom_domain::callers::denial::DenialCause;
 use strongroom_domain::callers::reason::Reason;
 use strongroom_protocol::wording;

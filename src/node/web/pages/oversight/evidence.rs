@@ -3,7 +3,7 @@
 
 use askama::Template;
 use data_encoding::BASE64;
-use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::audit::EventKind;
 use strongroom_domain::reports::census::BY_URGENCY;
 use strongroom_domain::trail::evidence::{BoundedList, HeldExemption, ListedRecord, Period, TextTime};
 use strongroom_protocol::proto::AuditLine;

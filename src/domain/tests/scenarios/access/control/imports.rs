@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use strongroom_domain::approvals::request;
 use strongroom_domain::computers::names::labels::{self, MachineLabel};
+use strongroom_domain::import_log::ImportEvent;
 use strongroom_domain::import_log::limit::USER_CHANGES_PER_DAY;
 use strongroom_domain::testing::plain;
 use strongroom_domain::{keys, policy};
@@ -429,7 +430,7 @@ fn the_users_in_an_import_are_audited_even_with_the_control_off() {
     let mut fleet = Fleet::new();
     let imports = ["old", "old", "new"].map(|owner| fleet.import_owners(0..2, owner).0);
     let said = |(_, event): (String, AuditEvent)| match event {
-        AuditEvent::UsersImported { import, machines } => {
+        AuditEvent::Imports(ImportEvent::UsersImported { import, machines }) => {
             (import.unwrap(), machines.len(), machines[0].users.ended.len())
         }
         other => panic!("{other:?}"),

@@ -29,7 +29,7 @@ fn a_lost_mark_holds_without_its_person_until_an_import_or_a_release_decides() {
         let subject = Subject::new("https://login.corp.example", "ada").unwrap();
         assert!(blocks_sign_in(&fleet.replica.state, &subject, &[user(UPN)]).unwrap());
         if is_released {
-            assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
+            assert_eq!(fleet.release(UPN, false), Reply::Done);
             assert!(!fleet.is_disabled(UPN));
         } else {
             fleet.import_person(&[UPN, ADA]);
@@ -168,7 +168,7 @@ fn a_disabled_colleague_whose_name_is_freed_keeps_no_profile_or_certificate_what
     for (way, is_freeing_lost) in (0..3).flat_map(|way| [(way, true), (way, false)]) {
         let free = |fleet: &mut Fleet| match way {
             0 => forget_bob(fleet),
-            _ => assert_eq!(fleet.release(BOB, way == 1), Reply::AccessChanged),
+            _ => assert_eq!(fleet.release(BOB, way == 1), Reply::Done),
         };
         let mut fleet = Fleet::staffed();
         fleet.import_account(&[BOB, "robert@corp.example", SID], true);

@@ -4,6 +4,7 @@ use strongroom_domain::callers::source::Source;
 use strongroom_domain::computers::devices::agent_record::RecoveryCause;
 use strongroom_domain::computers::reported::agent::AgentReport;
 use strongroom_domain::policy;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::reveals::journal::JournalEntry;
 use strongroom_domain::reveals::journal::degraded::{
     DegradedOutcome, PendingEntries, Situation, judge_decision,
@@ -65,7 +66,8 @@ impl Fleet {
         let is_shown = |record: &&AuditRecord| {
             matches!(
                 record.event,
-                AuditEvent::Reveal { denied: None, .. } | AuditEvent::RevealReconciled { .. }
+                AuditEvent::Reveals(RevealEvent::Reveal { denied: None, .. })
+                    | AuditEvent::Reveals(RevealEvent::RevealReconciled { .. })
             )
         };
         let all: Vec<AuditRecord> = self.replica.state.all().unwrap();
@@ -317,7 +319,10 @@ fn a_survivor_takes_a_request_and_its_grant_and_puts_each_key_on_record() {
     }
     assert_eq!((fleet.approvers(), fleet.rotations()), (vec![Some(bob().0.to_string()); 3], 2));
     let all: Vec<AuditRecord> = fleet.replica.state.all().unwrap();
-    assert!(!all.iter().any(|record| matches!(record.event, AuditEvent::ApprovalUsedAgain { .. })));
+    assert!(
+        !all.iter()
+            .any(|record| matches!(record.event, AuditEvent::Reveals(RevealEvent::ApprovalUsedAgain { .. })))
+    );
     assert_eq!(Wave::of(&fleet.replica.state).unwrap().keys_shown(fleet.now), 3);
     fleet.does(&desk(), reveal(3));
 }

@@ -13,25 +13,29 @@ mod sources;
 mod table;
 
 use strongroom_domain::approvals::request::REQUESTS_OF_ONE_MAX;
-use strongroom_domain::approvals::{self, Request};
-use strongroom_domain::audit::AuditRecord;
+use strongroom_domain::approvals::{self, ApprovalEvent, Request};
+use strongroom_domain::backups::BackupEvent;
 use strongroom_domain::callers::denial::Denial;
 use strongroom_domain::callers::invitee::Invitee;
 use strongroom_domain::callers::scope::Scope;
 use strongroom_domain::callers::source::{Credential, Source};
-use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
+use strongroom_domain::compliance::ComplianceEvent;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::corrections::erase::purge_asked_by;
+use strongroom_domain::denials::DenialEvent;
 use strongroom_domain::dispatch::{Action, Answer, Command};
+use strongroom_domain::import_log::ImportEvent;
+use strongroom_domain::keys::{self, KeyringRecord};
+use strongroom_domain::people::PersonEvent;
 use strongroom_domain::people::invitations::{InvitationAction, ProfileRecord};
 use strongroom_domain::people::setup::{SETUP_INVITATION_HOURS, profiles_of_setup};
-use strongroom_domain::reveals::approval::DecideApproval;
+use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::SameBytes;
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::{keys, policy, salvage};
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
+use strongroom_domain::{policy, salvage};
 use strongroom_values::ids::LogPosition;
 
 use super::*;
@@ -197,15 +201,15 @@ impl Fleet {
         let is_meant = |event: &AuditEvent| {
             matches!(
                 event,
-                ChangeSalvaged { .. }
-                    | UnusualRecovery { .. }
-                    | DriveChanged { .. }
-                    | ControlSwitched { .. }
-                    | RequestMade { .. }
-                    | RequestDecided { .. }
-                    | UsersImported { .. }
-                    | BlockLifted { .. }
-                    | AccountSwitched { .. }
+                Backups(BackupEvent::ChangeSalvaged { .. })
+                    | Compliance(ComplianceEvent::UnusualRecovery { .. })
+                    | Compliance(ComplianceEvent::DriveChanged { .. })
+                    | Approvals(ApprovalEvent::ControlSwitched { .. })
+                    | Approvals(ApprovalEvent::RequestMade { .. })
+                    | Approvals(ApprovalEvent::RequestDecided { .. })
+                    | Imports(ImportEvent::UsersImported { .. })
+                    | Denials(DenialEvent::BlockLifted { .. })
+                    | People(PersonEvent::AccountSwitched { .. })
             )
         };
         records
@@ -342,7 +346,7 @@ fn root_is_the_second_person_of_a_lone_administrator_and_is_on_record() {
     fleet.does(&ann(), fleet.policy("{}"));
     let decided = fleet.added_events().pop().unwrap();
     assert!(
-        matches!(&decided, (by, AuditEvent::RequestDecided { granted: true, .. }) if by == "1"),
+        matches!(&decided, (by, AuditEvent::Approvals(ApprovalEvent::RequestDecided { granted: true, .. })) if by == "1"),
         "{decided:?}"
     );
     fleet.invite(&root(), 1, person("cem", &[Role::Officer]));

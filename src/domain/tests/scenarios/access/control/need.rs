@@ -1,6 +1,8 @@
 //! A key keeps its need for approval, also with the control off.
 
+use strongroom_domain::callers::reason;
 use strongroom_domain::keys::past::KeyPast;
+use strongroom_domain::ties::assignments;
 use strongroom_domain::{keys, salvage};
 
 use super::*;
@@ -95,9 +97,9 @@ fn a_merge_that_pushes_a_former_user_out_keeps_her_need() {
 
 #[test]
 fn a_lost_ending_with_a_false_time_keeps_the_need() {
-    use strongroom_domain::callers::reason::EndCause;
+    use assignments::Assignment;
+    use reason::EndCause;
     use strongroom_domain::salvage::{Change, LostChange};
-    use strongroom_domain::ties::assignments::Assignment;
 
     let mut fleet = guarded();
     let end = Some((Timestamp(1), EndCause::Removed));

@@ -62,7 +62,7 @@ impl Fleet {
         let LinkPlan { machine, news, facts, .. } = own.plan(&self.replica.state, import, row).unwrap();
         if news.is_some() || !facts.is_empty() {
             let action = Action::JoinSources { links: Vec::from_iter(news), facts };
-            assert_eq!(self.send_as(import, &importer(), action).reply, Reply::AccessChanged);
+            assert_eq!(self.send_as(import, &importer(), action).reply, Reply::Done);
         }
         machine.unwrap_or(own.label.machine)
     }

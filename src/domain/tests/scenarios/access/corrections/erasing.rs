@@ -14,7 +14,7 @@ impl Fleet {
     pub(crate) fn retire_and_purge(&mut self, machine: &str) {
         self.retire(machine);
         self.wait(30);
-        assert_eq!(self.purge("olga", machine), Reply::Corrected);
+        assert_eq!(self.purge("olga", machine), Reply::Done);
         while self.purge("otto", machine) == Reply::Unfinished {}
     }
 
@@ -42,7 +42,7 @@ fn a_purge_needs_a_retirement_the_wait_and_two_officers() {
     assert!(refusal(fleet.purge("olga", "PC-1")).contains("30 days"));
     fleet.wait(1);
     for (by, days) in [("olga", 0), ("olga", 7), ("otto", 0)] {
-        assert_eq!(fleet.purge(by, "PC-1"), Reply::Corrected);
+        assert_eq!(fleet.purge(by, "PC-1"), Reply::Done);
         fleet.wait(days);
     }
     assert_eq!(fleet.all_keys().len(), 2, "one officer twice, or a request that has expired");
@@ -51,7 +51,7 @@ fn a_purge_needs_a_retirement_the_wait_and_two_officers() {
     fleet.wait(30);
     assert!(refusal(fleet.purge("olga", "PC-1")).contains("may still be needed"));
     fleet.correct(Correction::WithdrawKey { key_id: key_id(2), reason: String::new() });
-    assert_eq!(fleet.purge("olga", "PC-1"), Reply::Corrected);
+    assert_eq!(fleet.purge("olga", "PC-1"), Reply::Done);
     fleet.report(&named("PC-1"), &[], &[1]);
     assert!(refusal(fleet.purge("otto", "PC-1")).contains("still in service"), "its device is back");
 }
@@ -84,7 +84,7 @@ fn a_purge_spares_a_key_that_a_source_has_listed_since_the_retirement() {
             fleet.file(&replacement);
         }
         fleet.wait(30);
-        assert_eq!(fleet.purge("olga", "PC-1") == Reply::Corrected, is_listed_after_request);
+        assert_eq!(fleet.purge("olga", "PC-1") == Reply::Done, is_listed_after_request);
         if is_listed_after_request {
             fleet.file(&replacement);
         }
@@ -106,9 +106,9 @@ fn a_key_that_arrives_after_the_request_is_not_covered_by_it() {
     let notes = RowNotes { is_retired: Some(true), ..RowNotes::default() };
     fleet.set_policy(r#"{"retention": {"purge_after_days": 0}}"#);
     fleet.file(&[Line { notes, ..line("PC-1", 1, None) }]);
-    assert_eq!(fleet.purge("olga", "PC-1"), Reply::Corrected);
+    assert_eq!(fleet.purge("olga", "PC-1"), Reply::Done);
     fleet.file(&[Line { notes, ..line("PC-1", 2, None) }]);
-    assert_eq!(fleet.purge("otto", "PC-1"), Reply::Corrected);
+    assert_eq!(fleet.purge("otto", "PC-1"), Reply::Done);
     assert_eq!(fleet.all_keys().len(), 2, "the second officer has only made a new request");
 }
 

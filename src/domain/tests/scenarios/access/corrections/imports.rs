@@ -36,10 +36,7 @@ fn the_key_of_a_moved_drive_is_not_purged_with_its_former_computer() {
     let why = format!("{:?}", fleet.purge("olga", "PC-1"));
     assert!(why.contains(&format!("may still be needed: {}", key_id(1))), "{why}");
     fleet.correct(Correction::MoveKey { key_id: key_id(1), to: id("PC-2") });
-    assert_eq!(
-        [fleet.purge("olga", "PC-1"), fleet.purge("otto", "PC-1")],
-        [Reply::Corrected, Reply::Corrected]
-    );
+    assert_eq!([fleet.purge("olga", "PC-1"), fleet.purge("otto", "PC-1")], [Reply::Done, Reply::Done]);
     assert_eq!(fleet.keys(), ["PC-2 1=1 active", "PC-2 2=2 active"]);
 }
 
@@ -283,7 +280,7 @@ fn an_importer_takes_no_key_out_of_an_approval_rule() {
 
     let (import, _) = fleet.file(&[line("CEO-1", 1, None).overruling()]);
     let undo = Correction::UndoImport { import, keys: vec![key_id(1)], machines: Vec::new() };
-    assert_eq!(fleet.try_correct(&caller(Role::Importer, "import"), undo), Reply::Corrected);
+    assert_eq!(fleet.try_correct(&caller(Role::Importer, "import"), undo), Reply::Done);
     assert!(fleet.keys().contains(&"PC-1 1=1 active".to_owned()) && fleet.needs_approval(1));
 }
 
@@ -307,7 +304,7 @@ fn an_importers_undo_leaves_no_secret_of_a_lost_machine_to_another() {
     fleet.file(&[line("PC-2", 1, Some(THIEF))]);
     fleet.correct(Correction::Lose { machine: id("PC-1"), reason: String::new(), at: None });
     let undo = Correction::UndoImport { import, keys: vec![key_id(3), key_id(1)], machines: Vec::new() };
-    assert_eq!(fleet.try_correct(&caller(Role::Importer, "import"), undo), Reply::Corrected);
+    assert_eq!(fleet.try_correct(&caller(Role::Importer, "import"), undo), Reply::Done);
     let copies = Vec::from_iter(fleet.all_keys().into_iter().filter(|key| secret_of(key) == 1));
     assert!(!copies.is_empty() && copies.iter().all(|key| fleet.needs_approval(key.id.0.as_u128())));
 }

@@ -1,7 +1,9 @@
 //! Machines are renamed, merged, retired and lost.
 
+use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::computers::devices::agent_record::AgentRecord;
 use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
+use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::testing::apply;
 use strongroom_values::ids::LogPosition;
 
@@ -128,7 +130,10 @@ fn a_lost_machine_closes_self_service_needs_a_second_person_and_keeps_its_eviden
     fleet.correct(Correction::Reactivate { machine: id("PC-1") });
     assert!(!fleet.needs_approval(1));
     fleet.correct(lose());
-    assert!(matches!(fleet.events().pop(), Some(AuditEvent::MachineLost { was_encrypted: Some(false), .. })));
+    assert!(matches!(
+        fleet.events().pop(),
+        Some(AuditEvent::Computers(ComputerEvent::MachineLost { was_encrypted: Some(false), .. }))
+    ));
 }
 
 #[test]
@@ -136,7 +141,11 @@ fn a_rotation_is_asked_for_without_a_reveal() {
     let (mut fleet, laptop) = adas_laptop();
     fleet.correct(Correction::Rotate { machine: id("PC-1") });
     assert!(
-        fleet.owes("PC-1") && !fleet.events().iter().any(|event| matches!(event, AuditEvent::Reveal { .. }))
+        fleet.owes("PC-1")
+            && !fleet
+                .events()
+                .iter()
+                .any(|event| matches!(event, AuditEvent::Reveals(RevealEvent::Reveal { .. })))
     );
     fleet.rotate(&laptop, 2);
     assert!(!fleet.owes("PC-1"));

@@ -9,7 +9,6 @@ mod machines;
 mod property;
 mod row_order;
 
-use strongroom_domain::audit::AuditRecord;
 use strongroom_domain::computers::{self, MachineRecord};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::imports::key_rows::EscrowAnswer;
@@ -17,6 +16,7 @@ use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
 use strongroom_domain::trail::AuditEvent;
+use strongroom_domain::trail::AuditRecord;
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::refusal::Refusal;
 
@@ -117,7 +117,7 @@ impl Fleet {
 
     #[track_caller]
     pub(super) fn correct(&mut self, correction: Correction) {
-        assert_eq!(self.try_correct(&officer("olga"), correction), Reply::Corrected);
+        assert_eq!(self.try_correct(&officer("olga"), correction), Reply::Done);
     }
 
     /// Undoes an import as a node does, with one key or machine in each step.

@@ -19,7 +19,7 @@ fn the_word_of_an_officer_works_at_once_and_for_that_installation_only() {
 #[test]
 fn a_leaver_who_keeps_the_laptop_does_not_come_back_by_a_pause() {
     let (mut fleet, pc) = adas_pc();
-    assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
+    assert_eq!(fleet.release(ADA, false), Reply::Done);
     fleet.wait(42);
     fleet.works(&pc, ADA, 3);
     assert_eq!(fleet.gets(ADA), NOTHING);

@@ -118,10 +118,7 @@ impl Search {
                 return Err(format!("many keys need nobody, after {told}"));
             }
             (_, Reply::Revealed(_)) => self.shown_at.push(self.fleet.now),
-            (
-                Action::Enrolment(EnrolmentAction::Enrol { machine, public_key, .. }),
-                Reply::EnrolmentChanged,
-            ) => {
+            (Action::Enrolment(EnrolmentAction::Enrol { machine, public_key, .. }), Reply::Done) => {
                 self.devices.push(Staff(
                     identity(Role::Agent, machine.as_str()),
                     Credential::Device(DeviceId::of(public_key)),
