@@ -2,7 +2,7 @@
 //! clock, no randomness.
 //!
 //! The node that receives a secret checks it with [`strongroom_values::secrets::canonical`] and seals it. The
-//! [command](dispatch::Command) with the sealed secret goes to the leader, which applies it. That gives the answer, and
+//! [command](crate::dispatch::Command) with the sealed secret goes to the leader, which applies it. That gives the answer, and
 //! the changed rows for the log.
 //!
 //! Each topic has a folder with its rows, commands, rules, audit events and queries. A topic uses only those below it

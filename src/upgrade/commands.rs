@@ -62,6 +62,7 @@ pub(crate) enum Replaced {
         facts: Vec<OldFact>,
         sealings: Sealings,
     },
+    Review(Vec<ReviewedMachine>),
 }
 
 #[derive(Deserialize)]
@@ -101,7 +102,7 @@ impl OldCommand {
         Ok(command.apply(state, position, self)?.reply)
     }
 
-    /// `None` for a step of an old migration, which the upgrade has finished by itself.
+    /// `None` for a step of an old migration, which the upgrade or the next leader does again.
     pub fn decode(bytes: &[u8]) -> Result<Option<Self>, FormatError> {
         let mut plain = edit::tree("Command", bytes)?;
         if let [_, action] = items(&mut plain, "action")
@@ -164,6 +165,12 @@ impl Replaced {
             Self::EscrowMany(keys) => Action::ImportKeys(without_notes(keys.into_iter().map(imported))),
             Self::ImportMachines(machines) => Action::ImportMachines(without_notes(machines)),
             Self::ImportKeys(keys) => Action::ImportKeys(without_notes(keys)),
+            // The next leader checks once more that all computers are done.
+            Self::Review(joins) if joins.is_empty() => return None,
+            Self::Review(joins) => {
+                let machines = joins.iter().map(|join| join.machine.clone()).collect();
+                return Some((Action::Review(machines), Some(Sealings { copies: Vec::new(), joins })));
+            }
             Self::Filing(filing, sealings) => return Some((filing.action()?, Some(sealings))),
             Self::JoinSources { links, facts, sealings } => {
                 let listed = |fact| match fact {
@@ -193,10 +200,23 @@ impl Filing {
 
 /// The keys that a command moves, sealed for their next places. The rules of earlier releases asked for those, and the
 /// node sent the command again with them. So the log has all that it takes to move them again, without the keyring.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(transparent)]
 #[cfg_attr(test, derive(serde::Serialize))]
-pub(crate) struct Sealings(pub Vec<SealedCopy>);
+pub(crate) struct Sealings {
+    pub copies: Vec<SealedCopy>,
+    #[serde(skip)]
+    pub joins: Vec<ReviewedMachine>,
+}
+
+/// A computer with its keys, sealed for the computer that it joins.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(serde::Serialize))]
+pub(crate) struct ReviewedMachine {
+    pub machine: MachineId,
+    pub into: Option<MachineId>,
+    pub keys: Vec<ResealedKey>,
+}
 
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(serde::Serialize))]
@@ -208,10 +228,13 @@ pub(crate) struct SealedCopy {
 impl Sealer for OldCommand {
     fn seal(&self, keyring: &KeyringRecord, moves: &[(&KeyRecord, KeyPlace)]) -> Result<Sealing, StateError> {
         let resealed = |(key, to): &(&KeyRecord, KeyPlace)| {
-            let copies = self.sealings.iter().flat_map(|sealings| &sealings.0);
-            let mut copies = copies.filter(|copy| copy.to == *to && copy.key.key_id == key.id);
+            let Sealings { copies, joins } = self.sealings.as_ref()?;
+            let copies = copies.iter().filter(|copy| copy.to == *to).map(|copy| &copy.key);
+            let joins = joins.iter().filter(|join| join.into.as_ref() == Some(&to.machine));
             let KeyRecord { sealed, sealed_package, .. } = copies
-                .find_map(|copy| with_new_sealing((*key).clone(), &copy.key, keyring.current_key_version))?;
+                .chain(joins.flat_map(|join| &join.keys))
+                .filter(|copy| copy.key_id == key.id)
+                .find_map(|copy| with_new_sealing((*key).clone(), copy, keyring.current_key_version))?;
             Some(Resealed { sealed, sealed_package })
         };
         Ok(moves.iter().map(resealed).collect::<Option<_>>().map_or(Sealing::Later, Sealing::Done))

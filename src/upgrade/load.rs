@@ -24,7 +24,6 @@ use strongroom_domain::computers::exemption::Exemption;
 use strongroom_domain::computers::inventory::InventoryRecord;
 use strongroom_domain::computers::names::MachineName;
 use strongroom_domain::computers::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
-use strongroom_domain::computers::usage::Usage;
 use strongroom_domain::computers::{MachineRecord, UserMachine};
 use strongroom_domain::context::requests::RequestSlot;
 use strongroom_domain::denials::DenialTally;
@@ -67,7 +66,7 @@ use strongroom_store::view::View;
 use strongroom_values::ids::Timestamp;
 
 use crate::levels::{IndexProgress, UnfinishedReleases};
-use crate::old::access::{Evidence, KeyEvidence, convert_denial, strip_usage};
+use crate::old::access::{Evidence, KeyEvidence, convert_denial};
 use crate::old::edit::{self, field};
 use crate::old::{self};
 
@@ -188,8 +187,8 @@ pub(crate) fn load_row(
             let overruled = further()?.denial;
             row.changed(|row| Approval { overruled, ..row })
         }
-        // The further fields of those four.
-        (HOST, [AUDIT | 10 | 13 | 16, ..]) => Ok(()),
+        // The further fields of those four, and the second row of a computer, which was written only with its first.
+        (HOST, [AUDIT | 10 | 13 | 16 | 38, ..]) => Ok(()),
         (HOST, [6, ..]) => row.edited(|row, key, mut past| {
             if let Some(evidence) = KeyEvidence::take(&mut past)? {
                 row.add(&Keyed { key: KeyEvidence::row_key(key), row: evidence });
@@ -197,10 +196,7 @@ pub(crate) fn load_row(
             edit::read::<KeyPast>(&past)
         }),
         (HOST, [36, ..]) => row.same::<Keyed<Namesakes>>(),
-        (HOST, [38, ..]) => row.edited(|_, _, mut usage| {
-            strip_usage(&mut usage);
-            edit::read::<Usage>(&usage)
-        }),
+
         (HOST, [39, ..]) => row.same::<Keyed<Disabled>>(),
         (HOST, [140, ..]) => row.same::<Keyed<Decision>>(),
         (HOST, [141, ..]) => row.same::<Keyed<HandedOver>>(),
@@ -255,12 +251,11 @@ pub(crate) fn load_row(
         (36, _) => row.same::<DeviceRecord>(),
         (37, _) => row.same::<BackupRecord>(),
         (38, _) => {
-            let split = edit::tree("MachineAccess", value).and_then(Evidence::split);
-            let (access, mut evidence) = split.map_err(unreadable(table))?;
-            if let Some(usage) = old.get(HOST, &[&[table], &access.key()[..]].concat())? {
-                let usage = hosted(&usage).and_then(|(_, usage)| edit::read(&usage));
-                evidence.usage = Some(usage.map_err(unreadable(HOST))?);
-            }
+            let usage = old.get(HOST, &[&[table], key].concat())?;
+            let usage = usage.map(|usage| hosted(&usage)).transpose().map_err(unreadable(HOST))?;
+            let split = edit::tree("MachineAccess", value)
+                .and_then(|row| Evidence::split(row, usage.map(|(_, usage)| usage)));
+            let (access, evidence) = split.map_err(unreadable(table))?;
             row.add(&Keyed { key: Evidence::row_key(&access.machine), row: evidence });
             row.add(&access);
             Ok(())

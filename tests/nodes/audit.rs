@@ -7,7 +7,6 @@ use std::process::Output;
 
 use serde_json::Value;
 use strongroom_client::{Client, Deposit};
-use strongroom_domain::audit::line;
 use strongroom_domain::trail::AuditRecord;
 use strongroom_protocol::proto::{AuditFilter, Consistency, ReadAuditRequest};
 use strongroom_values::ids::{KeyId, NodeId, Timestamp, UserName};

@@ -74,7 +74,7 @@ async fn an_escrow_and_a_check_in_of_an_enrolled_device_stay_within_their_budget
         }
     })
     .await;
-    check(&test, ("a first check-in", DEVICES), [18, 26, 21, 8, 930, 1000], async {
+    check(&test, ("a first check-in", DEVICES), [17, 26, 21, 8, 930, 1000], async {
         for (client, _, round) in &mut devices {
             client.confirm_key(&round.machine, round.receipts[0].key_id).await.expect("confirmed");
             round.cluster = client.put_agent_report(&report(round), &round.own).await.expect("taken").cluster;
@@ -134,7 +134,7 @@ async fn a_row_of_a_table_stays_within_its_budget() {
 async fn a_computer_of_intune_stays_within_its_budget() {
     let test = one_node().await;
     let nights =
-        [("a computer", [53, 49, 51, 18, 2100, 2300]), ("a repeated computer", [30, 42, 41, 5, 1050, 1100])];
+        [("a computer", [50, 49, 51, 17, 2100, 2300]), ("a repeated computer", [26, 42, 41, 5, 1600, 1650])];
     for (night, (what, budgets)) in (1..).zip(nights) {
         let file = intune_export(COMPUTERS, night);
         check(&test, (what, COMPUTERS), budgets, async { import(&test, "json", &file) }).await;

@@ -1,11 +1,13 @@
 //! The help desk over the real ports: the policy, limits and approvals are the same on every node.
 
-use strongroom_client::ClientError;
+use strongroom_client::{ClientError, Deposit};
+use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
 use strongroom_protocol::proto::Consistency;
 use strongroom_values::ids::{KeyId, Role};
 use tokio::task::JoinSet;
 
 use crate::common::steps::{done, escrow};
+use crate::common::support::wait_until;
 use crate::common::*;
 
 /// Three voters that follow policies, and the id of the one key that they have.
@@ -159,4 +161,30 @@ async fn the_commands_of_policy_and_approval_say_what_is_wrong_and_what_to_do() 
     assert!(done(&recover("forgotten pin"))["secret"].is_string());
     let (code, error) = failure(&officer(&words));
     assert_eq!(code, 3, "used once: {error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_computer_under_two_domains_that_become_one_is_joined_with_all_its_keys() {
+    let test = one_node().await;
+    let (importer, last) = (test.client("importer", &[1]), REFILED_PER_ENTRY_MAX as u64 + 2);
+    for n in 1..=last {
+        let machine = if n == 1 { "DESK.corp.example" } else { "DESK.old.example" }.parse().expect("a name");
+        importer.escrow(&Deposit { machine, ..deposit(n) }).await.expect("stored");
+    }
+    let policy = r#"{"domains": {"old.example": "corp.example"}}"#;
+    let officer = test.client("officer", &[1]);
+    let version = officer.policy(Consistency::Quorum).await.expect("shown").version;
+    officer.set_policy(policy, version).await.expect("set");
+    wait_until(|| {
+        String::from_utf8_lossy(&test.strongroom("auditor", &[1], &["audit", "export"]).stdout)
+            .contains("machines-joined")
+    })
+    .await;
+
+    let desk = test.client_as(Role::HelpdeskAdvanced, "dora", 1);
+    for n in [1, 2, last] {
+        let shown = desk.recover(key(n), "joined", None).await.expect("shown");
+        assert_eq!(shown.secret.expose(), deposit(n).secret.expose());
+        assert_eq!(shown.details.machine, "DESK.corp.example");
+    }
 }

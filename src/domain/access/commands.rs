@@ -129,7 +129,7 @@ fn remove_user(
     user: &UserName,
 ) -> Result<(), ApplyError> {
     let (names, at) = (UserNames::in_force(context.state, user)?, context.at);
-    let access = Computer::read(context.state, &machine.id)?.row;
+    let access = Computer::read(context.state, &machine.id)?;
     if !access.current().any(|assignment| names.have(assignment)) {
         let why =
             format!("{user} is not a user of {0}. `strongroom machine show {0}` lists its users", machine.id);
@@ -157,7 +157,7 @@ pub(crate) fn set_trust_level(
     id: DeviceId,
     standing: TrustLevel,
 ) -> Result<(), ApplyError> {
-    let (access, at) = (Computer::read(context.state, &machine.id)?.row, context.at);
+    let (access, at) = (Computer::read(context.state, &machine.id)?, context.at);
     let Some(device) = access.device(id) else {
         let why = format!(
             "no device {id} has checked in as {0}. `strongroom machine show {0}` lists its devices",

@@ -25,7 +25,7 @@ pub enum Details {
 
 impl Details {
     /// `fields` must be declared in alphabetical order, and so must the fields within them.
-    pub(crate) fn sorted(fields: &impl Serialize) -> Self {
+    pub(crate) fn presorted(fields: &impl Serialize) -> Self {
         Self::Written(serde_json::value::to_raw_value(fields).expect("text and numbers, and no I/O"))
     }
 }

@@ -9,7 +9,7 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::words::FindingKind;
 
 use super::verdict::{Evidence, is_longer_than};
-use crate::computers::MachineAccess;
+use crate::computers::Computer;
 use crate::computers::reported::DeviceError;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
@@ -76,11 +76,7 @@ pub(crate) fn findings_with_errors(evidence: &Evidence<'_>, errors: &[DeviceErro
 }
 
 /// The findings about `keys` that need no report: those that an officer settles.
-pub fn findings_of_keys(
-    access: Option<&MachineAccess>,
-    keys: &[MachineKeyState],
-    at: Timestamp,
-) -> Vec<Finding> {
+pub fn findings_of_keys(access: Option<&Computer>, keys: &[MachineKeyState], at: Timestamp) -> Vec<Finding> {
     let all = || keys.iter().map(|known| &known.key);
     let mut found: Vec<(FindingKind, &KeyRecord)> = all()
         .filter(|key| key.state == KeyState::Disputed)

@@ -17,7 +17,7 @@ use crate::compliance::groups::{GroupSettings, deciding_group};
 use crate::compliance::policy::asks_for_pin;
 use crate::computers::inventory::InventoryRecord;
 use crate::computers::reported::{ComplianceRecord, MachineReport, VolumeState};
-use crate::computers::{self, MachineAccess};
+use crate::computers::{self, Computer};
 use crate::keys::rotation::{MachineKeyState, recent_keys_of};
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
@@ -91,7 +91,7 @@ impl ModeSubject {
         id: &MachineId,
         called: &MachineId,
         imported: Option<&InventoryRecord>,
-        access: Option<&MachineAccess>,
+        access: Option<&Computer>,
     ) -> Self {
         // A computer that is joined only to Entra never gets an OU. An import lists it without a domain.
         let is_outside_domains = imported.is_some_and(|record| {

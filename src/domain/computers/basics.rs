@@ -6,12 +6,10 @@ use super::inventory::InventoryRecord;
 use super::names::{MachineName, NamedMachine, machines_of_host, reported_names, resolve};
 use super::need::names::may_give_domain;
 use super::reported::{LastContact, LastReport};
-use super::usage::Usage;
-use super::{MachineAccess, MachineRecord, lookup, past};
+use super::{Computer, MachineRecord, lookup, past};
 use crate::context::Context;
 use crate::import_log;
 use crate::import_log::totals::ImportNotes;
-use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row, StateError, StateExt as _};
 
 /// Returns the `existing` record of a computer, or a new one that is first seen at `at`. The caller must write it.
@@ -31,7 +29,7 @@ pub(crate) fn existing_or_new(
     if !id.parts().1.is_empty() {
         let earlier_namesakes = machines_of_host(context.state, id.parts().0)?.len();
         if earlier_namesakes > 0 {
-            context.state.put(&MachineAccess { earlier_namesakes, ..MachineAccess::none(id.clone()) });
+            context.state.put(&Computer { earlier_namesakes, ..Computer::none(id.clone()) });
         }
     }
     if let Some(name) = MachineName::of(id) {
@@ -75,8 +73,8 @@ pub(crate) fn note_reported_name(
     // The device may still use the name that the import dropped, or the other way round.
     // If two devices of one record report in turn under different names, both names must stay in the index.
     let device = context.source.device();
-    let is_in_use = Usage::read(context.state, &machine.row_key())?
-        .is_some_and(|usage| usage.has_other_named(device, before));
+    let is_in_use = lookup::shared_access(context.state, machine)?
+        .is_some_and(|computer| computer.has_other_named(device, before));
     if let Some(before) =
         MachineName::reported(machine, before).filter(|before| !is_in_use && !names.contains(before))
     {

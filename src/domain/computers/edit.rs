@@ -14,16 +14,14 @@ use super::names::{MachineName, reported_names};
 use super::need::keep;
 use super::past::{self, Fact, Users};
 use super::reported::MachineReport;
-use super::usage::Usage;
 use super::users::guard::UsersBefore;
-use super::{Computer, MachineAccess, MachineRecord, UserMachine, lookup, shared_access};
+use super::{Computer, MachineRecord, UserMachine, lookup, shared_access};
 use crate::callers::reason::EndCause;
 use crate::context::Context;
 use crate::import_log::is_importer;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
 use crate::policy;
-use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 use crate::ties::assignments::Assignment;
 
@@ -38,7 +36,7 @@ pub(crate) struct AccessEdit {
     pub history: Option<ObsoleteKeys>,
     /// The users before the edit. Set if the caller is an importer, whose changes are audited and may require approval.
     pub users_before: Option<UsersBefore>,
-    stored: (Option<MachineAccess>, Option<Usage>),
+    stored: Option<Computer>,
 }
 
 impl AccessEdit {
@@ -51,7 +49,7 @@ impl AccessEdit {
     ) -> Result<Self, StateError> {
         let mut edit = match existing {
             Some(machine) => Self::without_caller(context, machine)?,
-            None => Self::new(Computer::of(id, (None, None)), (None, None)),
+            None => Self::new(id, None),
         };
         edit.device = context.source.device();
         if let Some(device) = edit.device.filter(|device| !edit.access.note_caller(*device, context.at)) {
@@ -73,12 +71,11 @@ impl AccessEdit {
 
     /// Begins an edit without recording the caller as a device of the computer.
     pub fn without_caller(context: &Context<'_>, machine: &MachineRecord) -> Result<Self, StateError> {
-        let stored =
-            (lookup::access(context.state, &machine.id)?, Usage::read(context.state, &machine.id.row_key())?);
-        Ok(Self::new(Computer::of(&machine.id, stored.clone()), stored))
+        Ok(Self::new(&machine.id, lookup::access(context.state, &machine.id)?))
     }
 
-    fn new(access: Computer, stored: (Option<MachineAccess>, Option<Usage>)) -> Self {
+    fn new(id: &MachineId, stored: Option<Computer>) -> Self {
+        let access = stored.clone().unwrap_or_else(|| Computer::none(id.clone()));
         Self { access, device: None, is_repeated: false, history: None, users_before: None, stored }
     }
 
@@ -165,9 +162,9 @@ impl AccessEdit {
     /// Writes what has changed. The [`MachineRecord`] must already be stored.
     pub fn finish(mut self, context: &mut Context<'_>) -> Result<(), StateError> {
         self.audit_or_revert_user_changes(context)?;
-        let Self { mut access, stored: (stored, stored_usage), .. } = self;
+        let Self { mut access, stored, .. } = self;
         let id = access.machine.clone();
-        if stored.is_none() && access.row == MachineAccess::none(id.clone()) {
+        if stored.is_none() && access == Computer::none(id.clone()) {
             return Ok(());
         }
         if access.life.loss.is_some() {
@@ -179,8 +176,8 @@ impl AccessEdit {
         }
         let unshared = unmark_unused_shared_keys(context, &mut access)?;
         access.assignments.bound();
-        let listings = std::mem::take(&mut access.usage.listings);
-        access.usage.listings = access.bounded_listings(listings);
+        let listings = std::mem::take(&mut access.listings);
+        access.listings = access.bounded_listings(listings);
         let before = stored.as_ref().map_or(&[][..], |stored| &stored.assignments);
         keep::keep_with_machine(context, &mut access, before)?;
         access.bound_closed_keys(context.state)?;
@@ -192,8 +189,7 @@ impl AccessEdit {
             }
         }
         access.sender = Sender::of(context.state, &access)?;
-        let has_usage_changed = access.usage != stored_usage.unwrap_or_else(|| Usage::none(id.clone()));
-        if stored.as_ref() == Some(&access.row) && !has_usage_changed {
+        if stored.as_ref() == Some(&access) {
             return Ok(());
         }
         // `existing_or_new` may have stored this count for a new computer since the edit began.
@@ -202,13 +198,11 @@ impl AccessEdit {
                 lookup::access(context.state, &id)?.map_or(0, |row| row.earlier_namesakes);
         }
         update_user_list_and_index(context, &access)?;
-        let before = stored.unwrap_or_else(|| MachineAccess::none(id.clone()));
-        past::note_access(context.state, (&before, &access.row), context.at)?;
-        context.state.put(&access.row);
+        let before = stored.unwrap_or_else(|| Computer::none(id.clone()));
+        past::note_access(context.state, (&before, &access), context.at)?;
+        context.state.put(&access);
         agent_record::follow_access(context, &access)?;
-        if has_usage_changed {
-            access.usage.put(context.state, &id.row_key());
-        }
+
         unshared.into_iter().try_for_each(|fingerprint| shared::update_shared_marks(context, fingerprint))
     }
 }

@@ -114,7 +114,7 @@ impl Computer {
         rows: &dyn Rows,
         new: Stated<Listing>,
     ) -> Result<Vec<Stated<Listing>>, StateError> {
-        Ok(self.bounded_listings(new.added_to(rows, &self.usage.listings)?))
+        Ok(self.bounded_listings(new.added_to(rows, &self.listings)?))
     }
 
     /// Drops the oldest listings that exceed the limit. The newest listing, and those that restrict a current user, are

@@ -10,10 +10,8 @@ use super::exemption::Exemption;
 use super::inventory::InventoryRecord;
 use super::reported::history::CHANGES_MAX;
 use super::reported::{ComplianceChange, ComplianceRecord, LastContact, LastReport, VolumeReport};
-use super::usage::Usage;
-use super::{Computer, MachineAccess, MachineRecord, UserMachine};
+use super::{Computer, MachineRecord, UserMachine};
 use crate::context::Context;
-use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The machine with this id.
@@ -83,24 +81,20 @@ pub fn inventory(rows: &dyn Rows, machine: &MachineId) -> Result<Option<Inventor
     rows.row(machine.as_str().as_bytes())
 }
 
-/// A computer's row exactly as it is stored. In contrast, [`MachineAccess::read`] also converts the rows of older
-/// feature levels, and ends expired assignments.
-pub fn access(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineAccess>, StateError> {
+/// A computer's row, if it has one. [`Computer::read`] returns an empty row instead of none.
+pub fn access(rows: &dyn Rows, id: &MachineId) -> Result<Option<Computer>, StateError> {
     rows.row(id.as_str().as_bytes())
 }
 
 /// As [`access`], for a caller that only looks at the row.
-pub(crate) fn shared_access(
-    rows: &dyn Rows,
-    id: &MachineId,
-) -> Result<Option<Arc<MachineAccess>>, StateError> {
+pub(crate) fn shared_access(rows: &dyn Rows, id: &MachineId) -> Result<Option<Arc<Computer>>, StateError> {
     rows.shared(id.as_str().as_bytes())
 }
 
 impl Computer {
     /// The computer `machine`. It is empty if nothing is known about it.
     pub fn read(rows: &dyn Rows, machine: &MachineId) -> Result<Self, StateError> {
-        Ok(Self::of(machine, (access(rows, machine)?, Usage::read(rows, &machine.row_key())?)))
+        Ok(access(rows, machine)?.unwrap_or_else(|| Self::none(machine.clone())))
     }
 }
 
@@ -114,12 +108,12 @@ pub fn exemption(rows: &dyn Rows, machine: &MachineId) -> Result<Option<Exemptio
     rows.row(&machine.row_key())
 }
 
-/// The source IDs of `machine` with the imports that support each: its [`Usage::source_imports`].
+/// The source IDs of `machine` with the imports that support each: its [`Computer::source_imports`].
 pub(crate) fn stated_ids_of(
     rows: &dyn Rows,
     machine: &MachineId,
 ) -> Result<BTreeMap<MachineId, Vec<RequestId>>, StateError> {
-    Ok(Usage::shared(rows, &machine.row_key())?.map(|usage| usage.source_imports.clone()).unwrap_or_default())
+    Ok(shared_access(rows, machine)?.map(|computer| computer.source_imports.clone()).unwrap_or_default())
 }
 
 /// The source IDs among the former ids of `machine`, the oldest first.

@@ -3,7 +3,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `row`, `usage`, `inventory`, `exemption`, `listings` | its rows |
+//! | `row`, `inventory`, `exemption`, `listings` | its rows |
 //! | `basics`, `edit` | create it, and change it |
 //! | `names` | which computer a name means, and its labels |
 //! | `devices` | the agents that have used its name, and how far each is trusted |
@@ -31,7 +31,6 @@ pub mod past;
 pub mod reported;
 pub mod row;
 pub mod scope;
-pub mod usage;
 pub(crate) mod users;
 
 use serde::{Deserialize, Serialize};
@@ -43,7 +42,7 @@ pub use self::lookup::{
     machine, user_domains,
 };
 pub(crate) use self::lookup::{access_of, reported_volumes, shared_access, source_ids_of, stated_ids_of};
-pub use self::row::{Computer, MachineAccess};
+pub use self::row::Computer;
 use crate::state::rows::{joined, row, terminated};
 
 /// Most users that come with a salvaged key.
@@ -56,7 +55,7 @@ pub const MACHINES_PER_ENTRY_MAX: usize = 256;
 pub struct MachineRecord {
     /// Its stable id.
     pub id: MachineId,
-    /// Its users, each person once, the one seen last at the end. This is a list to show: the [assignments](MachineAccess::assignments) of the
+    /// Its users, each person once, the one seen last at the end. This is a list to show: the [assignments](Computer::assignments) of the
     /// machine has their other names, and decides who gets a key.
     pub users: Vec<UserName>,
     /// When each of them was last seen, in the same order.

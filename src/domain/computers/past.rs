@@ -15,7 +15,7 @@ use super::inventory::InventoryRecord;
 use super::life::{Loss, Retirement};
 use super::reported::ComplianceRecord;
 use super::reported::history::HISTORY_MAX_DAYS;
-use super::{MachineAccess, MachineRecord};
+use super::{Computer, MachineRecord};
 use crate::policy::patterns::PatternTargets;
 use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::{joined, row, terminated};
@@ -207,7 +207,7 @@ fn drop_oldest(state: &mut dyn State, rows: &[FormerFact], is_full: bool, now: T
 /// Stores what an edit of the row `before` has replaced, apart from the users.
 pub(crate) fn note_access(
     state: &mut dyn State,
-    (before, after): (&MachineAccess, &MachineAccess),
+    (before, after): (&Computer, &Computer),
     now: Timestamp,
 ) -> Result<(), StateError> {
     let had_report = before.reporter.is_some() || before.sender != Sender::default();
@@ -292,7 +292,7 @@ pub(crate) fn join(
 fn reported_facts(rows: &dyn Rows, machine: &MachineRecord) -> Result<Vec<Fact>, StateError> {
     let key = machine.id.row_key();
     let Some(record) = rows.row::<ComplianceRecord>(&key)? else { return Ok(Vec::new()) };
-    let access = rows.row::<MachineAccess>(&key)?.unwrap_or_else(|| MachineAccess::none(machine.id.clone()));
+    let access = rows.row::<Computer>(&key)?.unwrap_or_else(|| Computer::none(machine.id.clone()));
     let (doubt, others) =
         AgentRecord::read(rows, &key)?.map(|agent| (agent.doubt, agent.other_reports)).unwrap_or_default();
     let mut facts = vec![
@@ -362,7 +362,7 @@ impl FactKind {
 
 impl Users {
     /// The present users of `machine`, whose stored row is `access`.
-    pub fn of(machine: &MachineRecord, access: Option<&MachineAccess>) -> Self {
+    pub fn of(machine: &MachineRecord, access: Option<&Computer>) -> Self {
         let mut others = machine.user_names(access);
         others.truncate(others.len() - machine.users.len());
         Self { shown: machine.users.clone(), others }

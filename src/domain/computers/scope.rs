@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use strongroom_values::ids::{Invalid, MachineId};
 
-use super::usage::Usage;
+use super::lookup;
 use crate::callers::scope::Scope;
 use crate::callers::source::{Credential, Source};
 use crate::import_log::undos::{key_of_any_lost_undo, lost_undo};
@@ -218,6 +218,6 @@ pub fn unit_awaits_undo(rows: &dyn Rows, machine: &MachineId) -> Result<bool, St
     if Decision::read(rows, &key_of_any_lost_undo())?.is_none() {
         return Ok(false);
     }
-    let import = Usage::read(rows, &machine.row_key())?.and_then(|usage| usage.unit_import);
+    let import = lookup::shared_access(rows, machine)?.and_then(|computer| computer.unit_import);
     Ok(import.map(|import| lost_undo(rows, import)).transpose()?.flatten().is_some())
 }

@@ -16,9 +16,7 @@ use crate::computers::keys::in_use;
 use crate::computers::names::MachineName;
 use crate::computers::names::aliases::{self, forget_description};
 use crate::computers::reported::ComplianceRecord;
-use crate::computers::{
-    self, Computer, ComputerEvent, MachineAccess, MachineRecord, UserMachine, basics, past,
-};
+use crate::computers::{self, Computer, ComputerEvent, MachineRecord, UserMachine, basics, past};
 use crate::context::{ApplyError, Context};
 use crate::directory::accounts;
 use crate::filing::{copies, refile};
@@ -137,7 +135,7 @@ fn delete(context: &mut Context<'_>, machine: &MachineRecord, asked_by: &Identit
         enrolment::commands::revoke_device(context, device)?;
         context.state.delete::<DeviceRecord>(&row);
     }
-    let mut access = Computer::read(context.state, &machine.id)?.row;
+    let mut access = Computer::read(context.state, &machine.id)?;
     aliases::index_rows(context.state, id)?
         .iter()
         .for_each(|name| context.state.delete::<MachineName>(&name.key()));
@@ -147,7 +145,7 @@ fn delete(context: &mut Context<'_>, machine: &MachineRecord, asked_by: &Identit
         context.state.delete::<UserMachine>(&UserMachine::row_key(user, id));
     }
     context.state.delete::<Exemption>(&id.row_key());
-    context.state.delete::<MachineAccess>(&id.row_key());
+    context.state.delete::<Computer>(&id.row_key());
     context.state.delete::<MachineRecord>(&id.row_key());
     Ok(())
 }
@@ -215,7 +213,7 @@ pub(crate) fn forget_on(
 /// The officer whose request to purge the computer is open at the time `at`.
 pub fn purge_asked_by(
     rows: &dyn Rows,
-    access: &MachineAccess,
+    access: &Computer,
     at: Timestamp,
 ) -> Result<Option<Identity>, StateError> {
     let marked = access.life.purge_asked_by(at);

@@ -25,7 +25,6 @@ use crate::filing::rotation::ConfirmKey;
 use crate::imports::key_rows::ImportedKey;
 use crate::imports::sources::SourceLink;
 use crate::keys::KeyringRecord;
-use crate::naming::review::ReviewedMachine;
 use crate::notify::NotifyAction;
 use crate::people::accounts::ImportedAccount;
 use crate::people::invitations::InvitationAction;
@@ -100,7 +99,7 @@ pub enum Action {
     /// Join machines that are stored twice, or index their names. At most
     /// [`REVIEWED_PER_ENTRY_MAX`](crate::naming::review::REVIEWED_PER_ENTRY_MAX). An empty list says that all are
     /// done.
-    Review(Vec<ReviewedMachine>),
+    Review(Vec<MachineId>),
     /// End the caller's sessions of the portal, up to and including those of this
     /// [generation](crate::people::sessions::SessionGeneration).
     SignOut(u64),

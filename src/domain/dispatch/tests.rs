@@ -8,10 +8,8 @@ use strongroom_values::limits::TEXT_MAX_BYTES;
 use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
-use super::*;
-use super::{Action, Reply};
+use super::{Action, Reply, *};
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
-use crate::audit;
 use crate::callers::denial::DENIALS_PER_HOUR_MAX;
 use crate::callers::source::SOURCE_ADDRESS_MAX_BYTES;
 use crate::compliance::upload::{COMPLIANCE_BATCH_MAX, Contact, UploadOutcome};
@@ -25,14 +23,12 @@ use crate::keys::rotation::all_keys_of;
 use crate::keys::{self, FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
 use crate::policy::commands::SetPolicy;
 use crate::policy::reason::{REASON_MAX_BYTES, check_reason};
-use crate::reveals::Reveal;
-use crate::reveals::RevealEvent;
+use crate::reveals::{Reveal, RevealEvent};
 use crate::search::find::{FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, Query};
 use crate::state::{Row as _, StateExt as _, Table};
 use crate::testing::{self, TestReplica, apply, command, escrow, machine, plain, report, reveal};
-use crate::trail::AuditEvent;
-use crate::trail::AuditRecord;
-use crate::{approvals, search};
+use crate::trail::{AuditEvent, AuditRecord};
+use crate::{approvals, audit, search};
 
 /// How many keys of the machine an escrow looks at.
 fn looked_at(replica: &TestReplica) -> usize {

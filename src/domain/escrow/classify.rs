@@ -144,8 +144,8 @@ fn find_same_key(
     Ok(oldest)
 }
 
-/// The reply to an escrow that is sealed under an old data key; `None` if it uses the current one. The reply is not
-/// remembered, because the node seals the key again and repeats the same request.
+/// Fails if the escrow is sealed under an old data key. That answer is not remembered, because
+/// the node seals the key again and repeats the same request.
 pub(super) fn check_data_key(context: &Context<'_>, escrow: &Escrow) -> Result<(), ApplyError> {
     let current = match context.state.shared::<KeyringRecord>(ONLY_ROW)? {
         Some(keyring) => keyring.current_key_version,

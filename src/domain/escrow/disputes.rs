@@ -27,7 +27,7 @@ use super::{Escrow, Offer, claims};
 use crate::approvals;
 use crate::audit::decisions::Subject;
 use crate::computers::keys::{in_use, shared};
-use crate::computers::{self, MachineAccess, access_of};
+use crate::computers::{self, Computer, access_of};
 use crate::context::{ApplyError, Context};
 use crate::filing::{copies, misfiled};
 use crate::import_log::limit::ChangePermit;
@@ -190,7 +190,7 @@ pub(super) fn describe_rename(machine: &MachineId) -> String {
 fn is_other_record(
     context: &Context<'_>,
     copy: &KeyRecord,
-    other: &MachineAccess,
+    other: &Computer,
     machine: &MachineId,
 ) -> Result<bool, StateError> {
     let access = access_of(context, machine)?;

@@ -5,7 +5,7 @@ use strongroom_values::ids::{MachineId, RequestId, Role};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
-use super::classify::{Case, check_data_key, differences, has_package};
+use super::classify::{self, Case, check_data_key, differences, has_package};
 use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
 use super::{DISPUTED_MAX, Escrow, Escrowed, Offer, Outcome, claims, store};
 use crate::computers::edit::AccessEdit;
@@ -110,7 +110,7 @@ fn complete(context: &mut Context<'_>, offer: &Offer<'_>, stored: KeyRecord) -> 
     Ok(store::already_escrowed(context, &key, offer)?)
 }
 
-/// The outcome to an escrow that is sealed for another name than the one under which its computer is stored. `OldDataKey`
+/// Fails if the escrow is sealed for another name than the one under which its computer is stored. `OldDataKey`
 /// makes the node seal the key again. The computer's domain is stored first, so that the node then finds the right
 /// name.
 pub(super) fn check_name(
@@ -129,7 +129,7 @@ pub(super) fn check_name(
 }
 
 /// Resolves each key that has the offered secret or id. A step may move other keys, so each key is classified only
-/// after the previous step. `None` if no step has produced a outcome.
+/// after the previous step. `None` if no step has produced an outcome.
 fn settle_disputes(
     context: &mut Context<'_>,
     offer: &Offer<'_>,

@@ -51,10 +51,10 @@ impl Event for ImportEvent {
             import: &'a Option<RequestId>,
             machines: &'a [Listed],
         }
-        // This is the most common and the longest event, so it is not sorted.
+        // This is the most common and the longest event, so its fields are declared in order instead of being sorted.
         match self {
             Self::UsersImported { import, machines } => {
-                ("users-imported".to_owned(), Details::sorted(&UsersImported { import, machines }))
+                ("users-imported".to_owned(), Details::presorted(&UsersImported { import, machines }))
             }
             other => parts_of(other),
         }

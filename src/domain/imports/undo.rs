@@ -256,11 +256,11 @@ fn undo_machine(context: &mut Context<'_>, import: RequestId, id: &MachineId) ->
     }
     let record = access_of(context, id)?;
     // Clear the OU instead of restoring the former one, which may be outdated and give the wrong help desk access.
-    if record.usage.unit_import == Some(import) && need::names::may_regroup(context, &record, ("", None))? {
+    if record.unit_import == Some(import) && need::names::may_regroup(context, &record, ("", None))? {
         let policy = policy::in_force(context.state)?;
         edit_id(context, id, |access| {
             access.move_to_unit("", &policy);
-            access.usage.unit_import = None;
+            access.unit_import = None;
         })?;
     }
     if !commands::undo(context, import, id)? || !record.rests_on(import) {
@@ -298,7 +298,7 @@ fn undo_machine(context: &mut Context<'_>, import: RequestId, id: &MachineId) ->
         others.for_each(|other| edit.access.imports.add(other));
     }
     if is_orphaned
-        && (keys.is_empty() || edit.access.usage.supporting_imports().all(|supporter| supporter == import))
+        && (keys.is_empty() || edit.access.supporting_imports().all(|supporter| supporter == import))
     {
         // A wrong serial number or domain would make the next import treat this as a different computer.
         let names = edit.access.names.clone();

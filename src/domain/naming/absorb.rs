@@ -1,16 +1,21 @@
 //! Merges two records of the same computer, for example after a rename.
 
+use std::mem::take;
+
 use strongroom_values::words::TpmState;
 
+use crate::computers::Computer;
 use crate::computers::devices::{KnownDevice, remember_key};
 use crate::computers::row::FORMER_IDS_MAX;
-use crate::computers::usage::Usage;
-use crate::computers::{Computer, MachineAccess};
 use crate::keys::past::KEPT_PATTERNS_MAX;
 
-impl MachineAccess {
+impl Computer {
     /// Adds the contents of `other`, which is the same computer under another ID.
-    pub(crate) fn absorb(&mut self, other: Self) {
+    pub(crate) fn absorb(&mut self, mut other: Self) {
+        self.note_installations_after(&other);
+        other.note_installations_after(self);
+        self.absorb_imports(&mut other);
+        self.absorb_installations(&mut other);
         self.absorbing.take_if(|from| *from == other.machine);
         // A pending purge request is cancelled, because it did not cover the keys of `other`.
         (self.life.loss, self.life.purge_request) = (self.life.loss.take().or(other.life.loss), None);
@@ -47,62 +52,29 @@ impl MachineAccess {
             _ => (None, None),
         };
     }
-}
 
-impl Computer {
-    /// Like [`MachineAccess::absorb`], for both rows.
-    pub(crate) fn absorb(&mut self, mut other: Self) {
-        self.note_installations_after(&other);
-        other.note_installations_after(self);
-        self.row.absorb(other.row);
-        self.usage.absorb(other.usage);
-    }
-
-    /// Prepares a merge. A device that was the first installation in this record becomes a later one if `other` has an
-    /// older agent, and no agent of `other` is the same device or shares a key with it.
-    fn note_installations_after(&mut self, other: &Self) {
-        let Self { row, usage, .. } = self;
-        let agents = || {
-            other.devices.iter().filter(|agent| !agent.is_fleet() && other.is_authoritative(Some(agent.id)))
-        };
-        for installation in
-            usage.installations.iter_mut().filter(|installation| installation.began_at.is_none())
-        {
-            let Some(device) = installation.device.and_then(|id| row.device(id)) else { continue };
-            let is_same = |old: &KnownDevice| {
-                old.id == device.id || old.proved.iter().any(|key| device.proved.contains(key))
-            };
-            if !device.is_fleet()
-                && agents().any(|old| old.first_seen < device.first_seen)
-                && !agents().any(is_same)
-            {
-                installation.began_at = Some(device.first_seen);
-            }
-        }
-    }
-}
-
-impl Usage {
-    /// Adds the contents of `other`, which is the same computer under another ID.
-    pub(crate) fn absorb(&mut self, other: Self) {
-        self.listed_serial = self.listed_serial.take().or(other.listed_serial);
+    fn absorb_imports(&mut self, other: &mut Self) {
+        self.listed_serial = self.listed_serial.take().or(other.listed_serial.take());
         self.unit_import = self.unit_import.or(other.unit_import);
-        self.source_imports.extend(other.source_imports);
-        self.listings.extend(other.listings);
-        if let Some((time, patterns)) = other.imported_needs {
+        self.source_imports.extend(take(&mut other.source_imports));
+        self.listings.extend(take(&mut other.listings));
+        if let Some((time, patterns)) = other.imported_needs.take() {
             let needs = self.imported_needs.get_or_insert((time, Vec::new()));
             needs.0 = needs.0.with(time);
             needs.1.extend(Vec::from_iter(patterns.into_iter().filter(|pattern| !needs.1.contains(pattern))));
             needs.1.truncate(KEPT_PATTERNS_MAX);
         }
-        for former in other.former_users {
+        for former in take(&mut other.former_users) {
             match self.former_users.iter_mut().find(|existing| existing.pattern == former.pattern) {
                 Some(existing) if existing.end.0 < former.end.0 => *existing = former,
                 Some(_) => {}
                 None => self.former_users.push(former),
             }
         }
-        for installation in other.installations {
+    }
+
+    fn absorb_installations(&mut self, other: &mut Self) {
+        for installation in take(&mut other.installations) {
             match self.installations.iter_mut().find(|existing| existing.device == installation.device) {
                 Some(existing) => {
                     existing.heard_at = existing.heard_at.max(installation.heard_at);
@@ -111,9 +83,32 @@ impl Usage {
                 None => self.installations.push(installation),
             }
         }
-        for locked in other.locked {
+        for locked in take(&mut other.locked) {
             if self.locked(locked.key_id).is_none() {
                 self.locked.push(locked);
+            }
+        }
+    }
+
+    /// Prepares a merge. A device that was the first installation in this record becomes a later one if `other` has an
+    /// older agent, and no agent of `other` is the same device or shares a key with it.
+    fn note_installations_after(&mut self, other: &Self) {
+        let Self { devices, installations, .. } = self;
+        let agents = || {
+            other.devices.iter().filter(|agent| !agent.is_fleet() && other.is_authoritative(Some(agent.id)))
+        };
+        for installation in installations.iter_mut().filter(|installation| installation.began_at.is_none()) {
+            let Some(device) = devices.iter().find(|device| Some(device.id) == installation.device) else {
+                continue;
+            };
+            let is_same = |old: &KnownDevice| {
+                old.id == device.id || old.proved.iter().any(|key| device.proved.contains(key))
+            };
+            if !device.is_fleet()
+                && agents().any(|old| old.first_seen < device.first_seen)
+                && !agents().any(is_same)
+            {
+                installation.began_at = Some(device.first_seen);
             }
         }
     }

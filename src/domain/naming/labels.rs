@@ -103,7 +103,7 @@ pub(crate) fn store(context: &mut Context<'_>, label: &MachineLabel) -> Result<(
         && (existing.is_none() || need::names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
         edit.access.move_to_unit(&label.unit, &*policy::in_force(context.state)?);
-        edit.access.usage.unit_import = import_log::current(context);
+        edit.access.unit_import = import_log::current(context);
     }
     Ok(edit.finish(context)?)
 }

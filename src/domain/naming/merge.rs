@@ -7,7 +7,6 @@ use strongroom_values::typed::lower;
 
 use crate::approvals::{RequestedAction, endings};
 use crate::compliance::upload;
-use crate::computers::ComputerEvent;
 use crate::computers::devices::enrolled::has_no_device;
 use crate::computers::edit::{AccessEdit, edit_id, indexed_users};
 use crate::computers::exemption::Exemption;
@@ -17,15 +16,14 @@ use crate::computers::names::MachineName;
 use crate::computers::names::aliases::{self, index_rows};
 use crate::computers::need::keep;
 use crate::computers::past::{self, Fact, MachinePast};
-use crate::computers::{self, Computer, MachineAccess, MachineRecord, UserMachine, access_of, basics, life};
+use crate::computers::{self, Computer, ComputerEvent, MachineRecord, UserMachine, access_of, basics, life};
 use crate::context::{ApplyError, Context};
 use crate::filing::misfiled;
 use crate::filing::refile::{self, REFILED_PER_ENTRY_MAX};
-use crate::keys::SEALED_PER_ENTRY_MAX_BYTES;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::KeySources;
-use crate::keys::{self, KeyRecord};
+use crate::keys::{self, KeyRecord, SEALED_PER_ENTRY_MAX_BYTES};
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 
 /// Renames `from`. The old name becomes free for another computer, unless a device has enrolled or checked in under it.
@@ -116,7 +114,7 @@ fn move_all(
         }
     }
     let mut fingerprints = Vec::from_iter(keys.iter().map(|key| key.fingerprint));
-    for id in access_of(context, into)?.row.shared {
+    for id in access_of(context, into)?.shared {
         fingerprints.extend(keys::key(context.state, id)?.map(|key| key.fingerprint));
     }
     Ok(fingerprints
@@ -135,7 +133,7 @@ fn begin(
     basics::note_machine(context, existing, into)?;
     edit_id(context, into, |access| {
         if access.absorbing.replace(from.clone()).is_none() && is_rename {
-            access.life = from_record.row.life;
+            access.life = from_record.life;
         }
     })
 }
@@ -152,7 +150,7 @@ fn next_keys(context: &Context<'_>, machine: &MachineId) -> Result<Vec<KeyRecord
 
 /// Moves everything except the keys from `from` to `into`, and deletes `from`. A retired `into` is reactivated only if
 /// `from` is not retired and `may_reactivate` is set.
-pub(crate) fn join_rest(
+fn join_rest(
     context: &mut Context<'_>,
     from: MachineRecord,
     into: &MachineId,
@@ -187,7 +185,7 @@ pub(crate) fn join_rest(
     for user in indexed_users(context.state, &from)?.values() {
         context.state.delete::<UserMachine>(&UserMachine::row_key(user, &from.id));
     }
-    context.state.delete::<MachineAccess>(&from.id.row_key());
+    context.state.delete::<Computer>(&from.id.row_key());
     join_records(context, (from, &domain), machine)?;
     edit.finish(context)
 }
@@ -240,7 +238,7 @@ fn join_records(
 }
 
 /// Points the index rows for the serial number, former ids and other names of `from` at `into`.
-fn move_labels(context: &mut Context<'_>, from: &MachineAccess, into: &MachineId) -> Result<(), StateError> {
+fn move_labels(context: &mut Context<'_>, from: &Computer, into: &MachineId) -> Result<(), StateError> {
     for row in aliases::name_rows(from) {
         if context.state.row::<MachineName>(&row.key())?.is_some() {
             context.state.delete::<MachineName>(&row.key());

@@ -7,11 +7,9 @@ use strongroom_values::ids::MachineId;
 use crate::computers::devices::enrolled::devices_of;
 use crate::computers::names::labels::{MachineLabel, is_same};
 use crate::computers::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, is_same_domain, resolve};
-use crate::computers::usage::Usage;
 use crate::computers::{self, Computer};
 use crate::keys::rotation::first_keys_of;
 use crate::policy;
-use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, RowsExt as _, StateError};
 
 impl MachineLabel {
@@ -42,13 +40,12 @@ impl MachineLabel {
         }
         if !is_new {
             let id = named.clone().id();
-            let stored = computers::shared_access(rows, &id)?.and_then(|access| access.serial.clone());
-            let listed = || {
-                Ok::<_, StateError>(Usage::read(rows, &id.row_key())?.and_then(|usage| usage.listed_serial))
+            let known = computers::shared_access(rows, &id)?;
+            let has_serial = |computer: &Computer| {
+                computer.serial.as_ref().is_none_or(|stored| is_same(stored, serial))
+                    || computer.listed_serial.as_ref().is_some_and(|old| is_same(old, serial))
             };
-            if stored.is_none_or(|stored| is_same(&stored, serial))
-                || listed()?.is_some_and(|old| is_same(&old, serial))
-            {
+            if known.as_deref().is_none_or(has_serial) {
                 return Ok(named);
             }
         }
@@ -72,13 +69,9 @@ impl MachineLabel {
         let domain = if domain.is_empty() { &self.domain } else { domain };
         let reported: Vec<MachineName> = rows.rows(&MachineName::prefix(host, true), None, CALLED_MAX)?;
         for id in reported.into_iter().map(|row| row.machine) {
-            let Some((access, usage)) = computers::access(rows, &id)?.zip(Usage::read(rows, &id.row_key())?)
-            else {
-                continue;
-            };
-            let computer = Computer { row: access, usage };
+            let Some(computer) = computers::access(rows, &id)? else { continue };
             let serials =
-                computer.usage.listed_serial.as_ref().or(computer.serial.as_ref()).zip(self.serial.as_ref());
+                computer.listed_serial.as_ref().or(computer.serial.as_ref()).zip(self.serial.as_ref());
             let stored_domain = domain_of(rows, &id)?;
             if serials.is_some_and(|(stored, stated)| is_same(stored, stated))
                 && computer.is_called(host)

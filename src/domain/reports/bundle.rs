@@ -11,7 +11,7 @@ use crate::computers::past::MachinePast;
 use crate::computers::reported::history::CHANGES_MAX;
 use crate::computers::reported::{ComplianceChange, ComplianceRecord, LastContact};
 use crate::computers::scope::Members;
-use crate::computers::{self, MachineAccess, MachineRecord};
+use crate::computers::{self, Computer, MachineRecord};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::{MachineKeyState, all_keys_of};
 use crate::policy::patterns::PatternTargets;
@@ -24,7 +24,7 @@ pub struct Bundle {
     /// The machine.
     pub machine: MachineRecord,
     /// The assignments and devices, as they are stored.
-    pub access: Option<MachineAccess>,
+    pub access: Option<Computer>,
     /// The last contact.
     pub contact: Option<LastContact>,
     /// The description from imports.

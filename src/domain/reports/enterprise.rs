@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_values::words::VolumeKind;
+use strongroom_values::words::{Status, VolumeKind};
 
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
-use strongroom_values::words::Status;
 
 columns! {
     /// The columns of the overview.

@@ -123,7 +123,7 @@ impl Confirmation {
         }
         computer.assignments.confirm(&account, key.id, approver, at);
         match computer.reason(rows, &account, &key, at)? {
-            reason if reason.gives_key() => Ok(Ok(Self { user, key, assignments: computer.row.assignments })),
+            reason if reason.gives_key() => Ok(Ok(Self { user, key, assignments: computer.assignments })),
             reason => refused(&format!("{user} {reason}")),
         }
     }

@@ -1,7 +1,7 @@
 //! Reveals a recovery key. One log entry authorises the reveal, audits it, and makes a rotation due, or does none of
 //! these.
 //!
-//! The rules are in [`decide`]. Requests that are denied, require approval or name an unknown key are audited too,
+//! The rules are in [`decide`](super::decide). Requests that are denied, require approval or name an unknown key are audited too,
 //! up to a limit ([`denials`](crate::denials)). Only a malformed request, or one whose reason the policy does not accept, leaves no
 //! audit record.
 

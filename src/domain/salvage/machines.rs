@@ -11,11 +11,10 @@ use super::{Change, KEY_MOVED, KEYS_IN_USE, KEYS_PER_CHANGE_MAX, LostChange};
 use crate::audit;
 use crate::audit::decisions::Subject;
 use crate::backups::BackupEvent;
-use crate::computers::ComputerEvent;
 use crate::computers::keys::in_use;
 use crate::computers::life::RetiredBy;
 use crate::computers::names::{NamedMachine, domain_of, resolve};
-use crate::computers::{self, MachineAccess};
+use crate::computers::{self, Computer, ComputerEvent};
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
@@ -24,8 +23,7 @@ use crate::state::{Rows, RowsExt as _, StateError};
 use crate::ties::account::Account;
 use crate::ties::assignments::Assignment;
 use crate::ties::suspension::Suspension;
-use crate::trail::AuditEvent;
-use crate::trail::AuditRecord;
+use crate::trail::{AuditEvent, AuditRecord};
 
 /// For each computer ID, the time and chain head of the last audit record of one kind.
 type LastRecords = BTreeMap<MachineId, (Timestamp, ChainHead)>;
@@ -95,7 +93,7 @@ impl MachineReader {
     }
 
     /// The changes of one computer.
-    pub fn read(&self, rows: &dyn Rows, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
+    pub fn read(&self, rows: &dyn Rows, access: &Computer) -> Result<Vec<LostChange>, StateError> {
         let (heads, machine) = (audit::heads(rows)?, &access.machine);
         // The cluster may have the last audit record, and still lack what imports and devices reported after it.
         let last = rows.row::<AuditRecord>(&number_key(heads.audit.sequence))?;
@@ -144,11 +142,7 @@ impl MachineReader {
     }
 
     /// The keys that the source protects from a purge, because of an earlier salvage of its own or a use since the retirement.
-    fn of_protected_keys(
-        &self,
-        rows: &dyn Rows,
-        computer: &MachineAccess,
-    ) -> Result<Vec<LostChange>, StateError> {
+    fn of_protected_keys(&self, rows: &dyn Rows, computer: &Computer) -> Result<Vec<LostChange>, StateError> {
         let is_retired = computer.life.retirement().is_some();
         if !is_retired && self.last_protection.is_none() {
             return Ok(Vec::new());
@@ -181,7 +175,7 @@ impl MachineReader {
 
     /// The keys of an active computer that was reactivated, renamed or merged. The cluster may have them on a retired
     /// record, or on another computer's.
-    fn of_keys_in_use(&self, rows: &dyn Rows, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
+    fn of_keys_in_use(&self, rows: &dyn Rows, access: &Computer) -> Result<Vec<LostChange>, StateError> {
         let (machine, is_lasting) = (&access.machine, access.life.is_retired_in_source);
         let last = [machine]
             .into_iter()
@@ -210,7 +204,7 @@ impl MachineReader {
     fn of_loss_and_retirement(
         &self,
         rows: &dyn Rows,
-        access: &MachineAccess,
+        access: &Computer,
         first_seen: Option<Timestamp>,
     ) -> Result<Vec<LostChange>, StateError> {
         let (ids, mut changes) = (|| [&access.machine].into_iter().chain(&access.former_ids), Vec::new());
@@ -245,7 +239,7 @@ impl MachineReader {
 /// has lost the rename, the agent's sign-ins go to a record with that ID.
 fn removals_under_agents_names(
     rows: &dyn Rows,
-    access: &MachineAccess,
+    access: &Computer,
     changes: &[LostChange],
 ) -> Result<Vec<LostChange>, StateError> {
     if access.former_ids.is_empty() || access.assignments.iter().all(|own| own.ended_by_officer().is_none()) {

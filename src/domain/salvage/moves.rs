@@ -12,8 +12,7 @@ use crate::filing::KeyEvent;
 use crate::keys;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::state::{Rows, StateError};
-use crate::trail::AuditEvent;
-use crate::trail::AuditRecord;
+use crate::trail::{AuditEvent, AuditRecord};
 
 /// The change that took the key `stored` out of use, if it is still disputed or withdrawn. The cluster may have the key
 /// under `key_id`.

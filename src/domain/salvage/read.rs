@@ -16,38 +16,33 @@ use uuid::Uuid;
 use super::machines::{MachineReader, first_seen};
 use super::{Change, LostChange, RETURNED_PART_BYTES, moves};
 use crate::approvals::ApprovalEvent;
-use crate::audit;
 use crate::audit::decisions::Subject;
 use crate::backups::BackupEvent;
 use crate::callers::invitee::{Invitee, is_meant};
 use crate::cluster::ClusterEvent;
 use crate::cluster::recipients::OfflineRecipients;
 use crate::compliance::ComplianceEvent;
-use crate::computers::ComputerEvent;
 use crate::computers::devices::TrustLevel;
 use crate::computers::devices::enrolled::DeviceRecord;
 use crate::computers::names::resolve;
-use crate::computers::{self, MachineAccess};
+use crate::computers::{self, Computer, ComputerEvent};
 use crate::enrolment::EnrolmentEvent;
 use crate::filing::KeyEvent;
 use crate::import_log::ImportEvent;
 use crate::import_log::undos::lost_undo;
-use crate::people::Person;
-use crate::people::PersonEvent;
 use crate::people::departures::left_at;
 use crate::people::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::people::leavers::{Disabled, FormerHolder, is_staff_disabled};
 use crate::people::sessions::SessionGeneration;
+use crate::people::{Person, PersonEvent};
 use crate::policy::PolicyEvent;
 use crate::reveals::RevealEvent;
 use crate::reveals::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
-use crate::revocation::RevocationEvent;
-use crate::revocation::{ListPart, ListRecord};
+use crate::revocation::{ListPart, ListRecord, RevocationEvent};
 use crate::state::{Rows, RowsExt as _, StateError};
 use crate::ties::TieEvent;
-use crate::trail::AuditEvent;
-use crate::trail::AuditRecord;
-use crate::{approvals, cluster, compliance, keys, policy};
+use crate::trail::{AuditEvent, AuditRecord};
+use crate::{approvals, audit, cluster, compliance, keys, policy};
 
 /// The number of rows that are read at once.
 const PAGE_ROWS: usize = 256;
@@ -92,7 +87,7 @@ impl ChangeReader {
             }
             Cursor::Machines(after) => {
                 let key = after.as_ref().map(MachineId::row_key);
-                let page: Vec<MachineAccess> = rows.rows(&[], key.as_deref(), PAGE_ROWS)?;
+                let page: Vec<Computer> = rows.rows(&[], key.as_deref(), PAGE_ROWS)?;
                 self.cursor = page
                     .last()
                     .map_or(Cursor::FormerHolders(None), |last| Cursor::Machines(Some(last.machine.clone())));
@@ -150,7 +145,7 @@ impl ChangeReader {
 pub fn of_unapplied(
     rows: &dyn Rows,
     (mut after, since): (u64, Timestamp),
-    machines: &[MachineAccess],
+    machines: &[Computer],
     sign_outs: Vec<SessionGeneration>,
 ) -> Result<Vec<LostChange>, StateError> {
     let (mut changes, mut has_list) = (of_sign_outs(rows, sign_outs)?, false);

@@ -19,7 +19,7 @@ use super::keys::{SalvagedKey, missing};
 use crate::audit;
 use crate::callers::Operation;
 use crate::computers::names::speaks_for;
-use crate::computers::{self, MachineAccess};
+use crate::computers::{self, Computer};
 use crate::keys::sources::{KeySources, SecretRecord};
 use crate::keys::{self, KeyRecord, KeyringRecord};
 use crate::state::{Rows, StateError};
@@ -50,7 +50,7 @@ pub struct EntryRows {
     /// What imports have said about keys.
     pub sources: Vec<KeySources>,
     /// The devices and users of computers.
-    pub access: Vec<MachineAccess>,
+    pub access: Vec<Computer>,
     /// A new keyring.
     pub keyring: Option<KeyringRecord>,
 }

@@ -244,8 +244,6 @@ pub enum Table {
     NodeKey = 72,
     /// Id of a device or a profile (16 bytes): the newest CA that it was given.
     KnownAuthority = 73,
-    /// Machine id: who has signed in on it, and what imports say about its users.
-    Usage = 130,
     /// Key id (16 bytes): what has happened to a key on other machines.
     KeyPast = 131,
     /// As [`Table::Device`]: other devices with that name.
@@ -300,7 +298,6 @@ impl Table {
     /// The table whose row under the same key is about a row of this one, and is deleted with it.
     fn dependent(self) -> Option<Self> {
         match self {
-            Self::Access => Some(Self::Usage),
             Self::Device => Some(Self::Namesakes),
             Self::Key => Some(Self::KeyPast),
             Self::Person => Some(Self::Disabled),

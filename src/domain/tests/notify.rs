@@ -9,9 +9,7 @@ use crate::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord};
 use crate::people::PersonEvent;
 use crate::people::sessions::{NoteSignIn, SIGN_INS_PER_HOUR_MAX, SignInWay};
 use crate::testing::{TestReplica, command, day};
-use crate::trail::AuditEvent;
-use crate::trail::AuditRecord;
-use crate::trail::is_event;
+use crate::trail::{AuditEvent, AuditRecord, is_event};
 
 fn register(name: &str) -> Action {
     Action::Notify(NotifyAction::Register(name.to_owned()))

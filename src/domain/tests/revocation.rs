@@ -4,11 +4,11 @@ use strongroom_values::certificates::{ListHeading, ListVersion, list_digest};
 use strongroom_values::ids::{Role, Timestamp};
 
 use crate::dispatch::{Action, Reply};
-use crate::revocation::RevocationEvent;
-use crate::revocation::{LIST_MAX_BYTES, LIST_PART_BYTES, LIST_STALL_MS, ListPart, ListRecord};
+use crate::revocation::{
+    LIST_MAX_BYTES, LIST_PART_BYTES, LIST_STALL_MS, ListPart, ListRecord, RevocationEvent,
+};
 use crate::testing::TestReplica;
-use crate::trail::AuditEvent;
-use crate::trail::AuditRecord;
+use crate::trail::{AuditEvent, AuditRecord};
 
 /// A list of three parts. One with a larger number was made earlier, as after a fast clock was corrected.
 fn list(number: u8) -> (ListHeading, Vec<u8>) {

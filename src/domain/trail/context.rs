@@ -4,8 +4,7 @@ use strongroom_values::ids::{Identity, RequestId};
 
 use super::AuditEvent;
 use super::query::{Filter, PAGE_RECORDS_MAX, Window};
-use crate::compliance::ComplianceEvent;
-use crate::compliance::CompliancePolicy;
+use crate::compliance::{ComplianceEvent, CompliancePolicy};
 use crate::policy::PolicyEvent;
 use crate::policy::document::Policy;
 use crate::reveals::RevealEvent;

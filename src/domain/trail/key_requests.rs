@@ -13,13 +13,12 @@ use strongroom_values::tally::DAY_MS;
 use super::AuditEvent;
 use super::query::{Filter, Window};
 use crate::approvals::reveal::Approval;
-use crate::audit;
 use crate::reveals::RevealEvent;
 use crate::reveals::journal::approvals::open_approvals;
 use crate::reveals::journal::{self, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent};
 use crate::state::{Rows, StateError};
 use crate::trail::AuditRecord;
-use crate::{approvals, policy};
+use crate::{approvals, audit, policy};
 
 /// Most audit records that are read. Older requests are only in the audit trail.
 pub const RECORDS_MAX: u64 = 2_048;

@@ -25,7 +25,7 @@ use strongroom_values::ids::Invalid;
 
 pub use self::any_event::{AuditEvent, is_event};
 pub use self::events::TrailEvent;
-use crate::audit::{self, AUDIT_PAGE_MAX, Record, audit_expiry};
+use crate::audit::{self, AUDIT_PAGE_MAX, Record, audit_expiry, line};
 use crate::callers::denial::DenialCause;
 use crate::reveals::RevealEvent;
 use crate::state::rows::number_key;
@@ -88,7 +88,7 @@ impl AuditRecord {
     /// # Errors
     /// [`Invalid`] if the line holds none that this release knows.
     pub fn from_line(line: &str) -> Result<(Self, [u8; 32]), Invalid> {
-        audit::line::read(line)
+        line::read(line)
     }
 
     /// The records after `sequence` (0 for all), in order; at most `limit` and [`AUDIT_PAGE_MAX`] of them.

@@ -12,12 +12,11 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
 use strongroom_domain::reports::kept::KeptCensus;
-use strongroom_values::ids::ClusterId;
-
 use strongroom_store::directory::free_bytes;
 use strongroom_store::snapshot::write::HashedFile;
 use strongroom_store::spool::SpoolLimits;
 use strongroom_store::{StoreError, format};
+use strongroom_values::ids::ClusterId;
 
 /// The file of a data directory.
 #[derive(Debug, Clone)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings, WebhookFormat};
 use strongroom_domain::audit::Event as _;
 use strongroom_domain::audit::facts::{AuditOutcome, Facts};
-use strongroom_domain::computers::{self, Computer, MachineAccess};
+use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::keys;
 use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Policy;
@@ -74,15 +74,15 @@ fn mailboxes(settings: &ReceiverSettings) -> Vec<Option<String>> {
     }
 }
 
-fn machine_of(rows: &dyn Rows, facts: &Facts<'_>) -> Result<Option<MachineAccess>, StateError> {
+fn machine_of(rows: &dyn Rows, facts: &Facts<'_>) -> Result<Option<Computer>, StateError> {
     if let Some(machine) = facts.machine.map(|id| computers::machine(rows, id)).transpose()?.flatten() {
-        return Ok(Some(Computer::read(rows, &machine.id)?.row));
+        return Ok(Some(Computer::read(rows, &machine.id)?));
     }
     // The machine was renamed since, or the record names only the key.
     let key = facts.key_id.map(|id| keys::key(rows, id)).transpose()?.flatten();
     match key.map(|key| computers::machine(rows, &key.machine)).transpose()?.flatten() {
-        Some(machine) => Ok(Some(Computer::read(rows, &machine.id)?.row)),
-        None => Ok(facts.machine.cloned().map(MachineAccess::none)),
+        Some(machine) => Ok(Some(Computer::read(rows, &machine.id)?)),
+        None => Ok(facts.machine.cloned().map(Computer::none)),
     }
 }
 
@@ -91,7 +91,7 @@ fn is_in_groups(
     rows: &dyn Rows,
     policy: &Policy,
     groups: &[String],
-    machine: Option<&MachineAccess>,
+    machine: Option<&Computer>,
 ) -> Result<bool, StateError> {
     let Some(machine) = machine.filter(|_| !groups.is_empty()) else { return Ok(groups.is_empty()) };
     let patterns = PatternSet::new(groups.iter().filter_map(|group| policy.groups.get(group)).flatten());
@@ -103,7 +103,7 @@ fn user_addresses(
     rows: &dyn Rows,
     policy: &Policy,
     settings: &ReceiverSettings,
-    machine: &MachineAccess,
+    machine: &Computer,
     at: Timestamp,
 ) -> Result<BTreeSet<String>, StateError> {
     let mut addresses = BTreeSet::new();

@@ -5,12 +5,11 @@
 use std::time::Duration;
 
 use strongroom_config::ReceiverSettings;
-use strongroom_domain::audit;
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::notify::{GivenUp, NotifyAction, ReceiverRecord};
-use strongroom_domain::policy;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::{audit, policy};
 use strongroom_duties::{Failure, Next};
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;

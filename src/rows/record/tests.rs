@@ -69,6 +69,29 @@ fn everything_that_is_written_is_read_back_and_is_message_pack() {
 }
 
 #[test]
+fn a_named_variant_is_read_from_any_place_of_any_enum() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(rename = "$named")]
+    enum Topic {
+        Bare,
+        Wraps(u8),
+        Pair(u8, u8),
+        Fields { number: u8 },
+    }
+    #[derive(Debug, PartialEq, Deserialize)]
+    enum Union {
+        Fields { number: u8 },
+        Other,
+        Pair(u8, u8),
+        Wraps(u8),
+        Bare,
+    }
+    let bytes = encode(&[Topic::Bare, Topic::Wraps(1), Topic::Pair(2, 3), Topic::Fields { number: 4 }]);
+    let read: Vec<Union> = super::decode(&bytes).unwrap();
+    assert_eq!(read, [Union::Bare, Union::Wraps(1), Union::Pair(2, 3), Union::Fields { number: 4 }]);
+}
+
+#[test]
 fn a_type_grows_at_its_end_and_its_names_are_free() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     #[serde(deny_unknown_fields)]

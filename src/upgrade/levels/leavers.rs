@@ -4,14 +4,12 @@
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::lookup::AUDIT_PAGE_MAX;
 use strongroom_domain::computers::UserMachine;
-use strongroom_domain::people::PersonEvent;
-use strongroom_domain::people::UserNames;
 use strongroom_domain::people::departures::{note_freed, note_left};
+use strongroom_domain::people::{PersonEvent, UserNames};
 use strongroom_domain::state::keyed::KeyedRow;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{RowsExt as _, State, StateError, Table};
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{Timestamp, UserName};
 
 /// 0.3.0 or 0.4.0 had begun to store these releases, and has not finished.

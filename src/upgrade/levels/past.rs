@@ -9,7 +9,7 @@ use strongroom_domain::compliance::{self, ComplianceEvent};
 use strongroom_domain::computers::devices::Sender;
 use strongroom_domain::computers::devices::enrolled::EnrolmentKeyRecord;
 use strongroom_domain::computers::past::{self, Fact, Users};
-use strongroom_domain::computers::{self, MachineAccess, MachineRecord};
+use strongroom_domain::computers::{self, Computer, MachineRecord};
 use strongroom_domain::enrolment::{EnrolmentEvent, RevokedKeys};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::{self, PolicyEvent};
@@ -125,7 +125,7 @@ pub(super) fn store_facts(state: &mut dyn State, machine: &MachineRecord) -> Res
     Ok(())
 }
 
-fn users_before(access: &MachineAccess, machine: &MachineRecord, until: Timestamp) -> Users {
+fn users_before(access: &Computer, machine: &MachineRecord, until: Timestamp) -> Users {
     let mut then = access.clone();
     then.assignments.retain(|own| own.first < until && own.end.is_none_or(|(at, _)| at >= until));
     then.assignments.iter_mut().for_each(|own| own.end = None);

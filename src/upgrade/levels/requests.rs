@@ -4,22 +4,19 @@
 
 use strongroom_domain::approvals::request::{REQUESTS_MAX, UserChange};
 use strongroom_domain::approvals::{Listed, Request, RequestedAction};
-use strongroom_domain::audit;
 use strongroom_domain::audit::lookup::AUDIT_PAGE_MAX;
 use strongroom_domain::backups::BackupEvent;
 use strongroom_domain::callers::invitee::is_meant;
 use strongroom_domain::cluster::ClusterEvent;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::computers;
 use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::people::PersonEvent;
 use strongroom_domain::people::invitations::InvitationRecord;
-use strongroom_domain::policy;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
+use strongroom_domain::{audit, computers, policy};
 use strongroom_values::ids::{Identity, MachineId, RequestId, Timestamp};
 use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 

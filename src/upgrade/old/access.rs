@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::callers::reason::{EndCause, Reason};
-use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::listings::Stated;
 use strongroom_domain::salvage::Change;
 use strongroom_domain::state::Table;
@@ -149,13 +149,16 @@ impl Evidence {
         [b"users of ", &machine.row_key()[..]].concat()
     }
 
-    /// Splits the plain record of a computer's main row. Today's row gets one assignment for each name, and no ties.
-    pub fn split(mut row: Value) -> Result<(MachineAccess, Self), FormatError> {
+    /// Splits the plain records of a computer's two rows. Today's row gets one assignment for each name, and no ties.
+    pub fn split(mut row: Value, usage: Option<Value>) -> Result<(Computer, Self), FormatError> {
         #[derive(Deserialize)]
         struct ClosedKey {
             key_id: KeyId,
         }
-        let evidence: Self = read(&row)?;
+        let evidence = Self { usage: usage.as_ref().map(read).transpose()?, ..read(&row)? };
+        if let (Value::Map(fields), Some(Value::Map(more))) = (&mut row, usage.map(without_evidence)) {
+            fields.extend(more);
+        }
         for closed in items(&mut row, "closed_keys") {
             *closed = tree_of(&read::<ClosedKey>(closed)?.key_id);
         }
@@ -221,13 +224,15 @@ impl Renames {
 }
 
 /// Removes the fields of [`OldUsage`] from the plain record of a computer's second row, and those that nothing needs.
-pub(crate) fn strip_usage(row: &mut Value) {
+fn without_evidence(mut usage: Value) -> Value {
+    let row = &mut usage;
     remove(row, &["orders", "observed_since", "waiting_ends", "lost_users", "repetitions", "renames"]);
-    remove(row, &["retired_by_import_at"]);
+    remove(row, &["machine", "retired_by_import_at"]);
     for installation in items(row, "installations") {
         remove(installation, &["counts_days", "settled_at", "accounts"]);
     }
     items(row, "listings").iter_mut().for_each(|stated| remove(stated, &["waits_since"]));
+    usage
 }
 
 /// Gives the plain record of a denial today's nearest reason. The audit line keeps the old words.

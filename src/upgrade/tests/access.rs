@@ -3,17 +3,15 @@
 use strongroom_domain::access::commands::MachineChange;
 use strongroom_domain::callers::reason::EndCause;
 use strongroom_domain::callers::source::Subject;
-use strongroom_domain::computers::ComputerEvent;
-use strongroom_domain::computers::MachineAccess;
 use strongroom_domain::computers::devices::system_volume::SystemVolume;
 use strongroom_domain::computers::devices::{KnownDevice, TrustLevel};
 use strongroom_domain::computers::life::{Loss, MachineLife, RetiredBy, Retirement};
 use strongroom_domain::computers::names::labels::MachineLabel;
+use strongroom_domain::computers::{Computer, ComputerEvent};
 use strongroom_domain::dispatch::AccessAction;
 use strongroom_domain::import_log::ImportOutcome;
-use strongroom_domain::people::Person;
-use strongroom_domain::people::PersonEvent;
 use strongroom_domain::people::person::{Binding, NameSource, PersonName};
+use strongroom_domain::people::{Person, PersonEvent};
 use strongroom_domain::reveals::decide::RepeatLimit;
 use strongroom_domain::ties::TieEvent;
 use strongroom_domain::ties::assignments::{AssignedBy, Assignment, Assignments, Imports};
@@ -21,8 +19,7 @@ use strongroom_rows::TablesMut as _;
 use strongroom_values::ids::{DeviceId, PersonId, UserName};
 use strongroom_values::words::TpmState;
 
-use super::OldReply;
-use super::*;
+use super::{OldReply, *};
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]
@@ -78,7 +75,7 @@ fn rows_keep_decoding() {
     let (proved, first_seen) = (vec![key_id()], Timestamp(5));
     let device =
         KnownDevice { id: DEVICE, identity: asked_by(), standing: TrustLevel::Proved, first_seen, proved };
-    let access = MachineAccess {
+    let access = Computer {
         absorbing: None,
         machine: machine(),
         assignments: Assignments(
@@ -120,11 +117,11 @@ fn rows_keep_decoding() {
         tpm: TpmState::Ready,
         unit: "corp/Berlin".to_owned(),
         former_units: vec!["corp/Board".to_owned()],
-        sender: Default::default(),
+        ..Computer::none(machine())
     };
     let mut old = super::levels::RawRows::default();
     old.set(38, &access.key(), &|bytes| bytes.extend(stored("row access").unwrap()));
-    assert_eq!(old.loaded().all::<MachineAccess>(), [access]);
+    assert_eq!(old.loaded().all::<Computer>(), [access]);
     check("access standings", &TrustLevel::ALL);
     let subject = Subject::new("https://login.corp.example", "1").unwrap();
     let person = Person {

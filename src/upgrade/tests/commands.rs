@@ -27,7 +27,7 @@ fn both_old_ways_to_import_keys_become_one() {
 
 #[test]
 fn the_sealings_of_a_command_keep_decoding() {
-    let Replaced::Filing(Filing::IndexSecrets, Sealings(copies)) =
+    let Replaced::Filing(Filing::IndexSecrets, Sealings { copies, .. }) =
         decode_vector(&stored("filing action").unwrap())
     else {
         panic!("another action")
@@ -53,4 +53,9 @@ fn up_to_level_12_the_credential_is_read_from_the_address() {
         let decoded = OldCommand::decode(&bytes).unwrap().unwrap().command.source;
         assert_eq!(decoded, Source::new(2, "192.0.2.7:4000").with(credential), "{text}");
     }
+}
+
+#[test]
+fn the_review_of_names_keeps_decoding() {
+    assert_eq!(action_of("command review"), Action::Review(vec!["pc-1".parse().unwrap()]));
 }

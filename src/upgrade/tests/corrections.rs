@@ -4,8 +4,7 @@ use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::computers::life::RetiredBy;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::filing::KeyEvent;
-use strongroom_domain::import_log::ImportEvent;
-use strongroom_domain::import_log::ImportLog;
+use strongroom_domain::import_log::{ImportEvent, ImportLog};
 use strongroom_domain::imports::key_rows::ImportedKey;
 use strongroom_domain::keys::sources::{KeyClaim, KeySources, SecretRecord, Withdrawal};
 use strongroom_domain::people::PersonEvent;
@@ -22,8 +21,8 @@ use crate::old::testing::decode_vector;
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]
-pub(super) const PINNED: [&str; 19] = [
-    "Correct", "ImportKeys", "Corrected", "Secret", "KeySources",
+pub(super) const PINNED: [&str; 20] = [
+    "Review", "Correct", "ImportKeys", "Corrected", "Secret", "KeySources",
     "Import", "ImportBegun", "ImportUndone", "UsersRestored", "KeyStateChanged", "KeyMoved", "MachineRenamed",
     "MachineRetired", "MachineLost", "MachineReactivated", "RotationRequested", "PurgeRequested", "MachinePurged",
     "PersonForgotten",

@@ -13,9 +13,10 @@ use strongroom_domain::computers::devices::agent_record::{
     AgentRecord, Doubt, OtherReport, Recovery, RecoveryCause,
 };
 use strongroom_domain::computers::devices::enrolled::Namesakes;
+use strongroom_domain::computers::devices::installations::{Installation, LockedKey};
 use strongroom_domain::computers::names::labels;
 use strongroom_domain::computers::reported::agent::{AgentReport, HardwareTest, SecureBootBinding};
-use strongroom_domain::computers::usage::{self, Installation, LockedKey, Usage};
+use strongroom_domain::computers::{Computer, need};
 use strongroom_domain::context::requests::Remembered;
 use strongroom_domain::denials::DenialEvent;
 use strongroom_domain::dispatch::{self, Action};
@@ -47,7 +48,7 @@ pub(super) const PINNED: &[&str] = &[
     "NodeMoved", "ChangeSalvaged", "UnusualRecovery", "DriveChanged", "ControlSwitched", "RequestMade",
     "RequestDecided", "UsersImported", "BlockLifted", "AccountSwitched", "ClusterUpgraded", "MoveNode",
     "HandedOverKeys", "SalvageChanges", "ReportAgent", "RequireApproval", "Escalate", "LiftBlock", "AskMany",
-    "RevealMany", "JoinSources", "ImportAccounts", "StoreRevokingList", "Usage", "KeyPast", "Namesakes",
+    "RevealMany", "JoinSources", "ImportAccounts", "StoreRevokingList", "KeyPast", "Namesakes",
     "Disabled", "Decision", "HandedOver", "LastEnding", "LastErasure", "Agent", "Control",
     "UserChanges", "SecondPerson", "Listed", "FormerLinks", "Wave", "AwaitedPast", "ImportChanges",
     "DirectoryRun", "FormerHolder", "Upgrade",
@@ -96,7 +97,7 @@ fn the_facts_about_devices_keep_decoding() {
         links: Vec::new(),
         facts: [Link::Namesake, Link::Own, Link::Serial].map(listed).into(),
     };
-    let old = Replaced::JoinSources { links: Vec::new(), facts, sealings: Sealings(Vec::new()) };
+    let old = Replaced::JoinSources { links: Vec::new(), facts, sealings: Sealings::default() };
     let command = OldCommand::decode(&old_bytes(&typed(expected.clone()), old)).unwrap().unwrap().command;
     assert_eq!(command.action, expected);
 
@@ -190,12 +191,12 @@ fn the_sources_and_the_counts_of_imports_keep_decoding() {
 fn two_person_control_keeps_decoding() {
     use limit::UserChanges;
     use links::FormerLinks;
+    use need::FormerUser;
     use reason::EndCause;
     use strongroom_domain::approvals::request::{Listed, Request, RequestedAction, UserChange};
     use strongroom_domain::callers::invitee::{Invitee, Seat};
     use strongroom_values::tally::Slots;
     use switch::Control;
-    use usage::FormerUser;
 
     let (id, at, by) = (RequestId(Uuid::from_u128(7)), Timestamp(3), typed(Action::SignOut(1)).by);
     let (text, name) = (|| "a".to_owned(), || r"CORP\ada".parse().unwrap());
@@ -380,20 +381,16 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_decoding() {
         name: "pc-0001".to_owned(),
         serial: Some("SERIAL-1".parse().unwrap()),
     };
-    let mut written = Written(Vec::new());
-    Usage {
-        machine: machine(),
-        installations: vec![installation],
-        locked: vec![LockedKey { key_id: key_id(), volume, since: at }],
-        former_users: Vec::new(),
-        imported_needs: None,
-        source_imports: Default::default(),
-        unit_import: None,
-        listings: Vec::new(),
-        listed_serial: Some("SERIAL-2".parse().unwrap()),
+    // The second row of a computer is read with the first.
+    let mut old = RawRows::default();
+    old.set(38, &[1], &|bytes| bytes.extend(stored("row access").unwrap()));
+    for (table, key, value) in old::testing::decode_vector::<OldRows>(&stored("usage").unwrap()) {
+        old.set(table, &key, &|bytes| bytes.extend(&value));
     }
-    .put_into(&mut written, &[1]);
-    check("usage", &written);
+    let [computer] = &old.loaded().all::<Computer>()[..] else { panic!() };
+    assert_eq!(computer.installations, [installation]);
+    assert_eq!(computer.locked, [LockedKey { key_id: key_id(), volume, since: at }]);
+    assert_eq!(computer.listed_serial, Some("SERIAL-2".parse().unwrap()));
 
     let earlier = DeviceRecord {
         machine: machine(),
@@ -483,6 +480,27 @@ fn further_fields_join_their_rows() {
     assert_eq!(request.answer, Remembered::Denied(Denial::QueueFull));
     assert_eq!(rows.all::<FeatureLevelRecord>()[0].proofs_since, Some(Timestamp(3)));
     assert!(matches!(rows.all::<Approval>()[0].overruled, Some(Denial::Waits { until: Timestamp(3), .. })));
+
+    old.set(10, &[6], &|bytes| bytes.extend(stored("row request revealed").unwrap()));
+    assert_eq!(old.loaded().all::<RequestRow>()[0].answer, old_reveal(0, true));
+}
+
+/// What is remembered of the golden reveal.
+fn old_reveal(policy_version: u64, is_for_other_user: bool) -> Remembered {
+    let shown = Revealed { key_id: key_id(), audit_sequence: 13, at: Timestamp(9), position: position() };
+    let limit = RepeatLimit { shown_at: shown.at, approved_until: None, policy_version };
+    Remembered::of(&EarlierReveal::Shown { shown, limit, is_for_other_user })
+}
+
+#[test]
+fn an_old_reveal_is_repeated_only_under_the_policy_of_its_time() {
+    for (set_at, version) in [(9, 5), (10, 0)] {
+        let (set_at, set_by) = (Timestamp(set_at), asked_by());
+        let policy = PolicyRecord { version: 5, policy: "{}".to_owned(), set_at, set_by };
+        let row =
+            old::replies::convert(&stored("row request revealed").unwrap(), (None, false), Some(&policy));
+        assert_eq!(row.unwrap().answer, old_reveal(version, false));
+    }
 }
 
 /// A value that was stored as a variant of a release after 0.2.0.

@@ -144,7 +144,7 @@ impl Case {
 /// The tables that say who uses a computer, and those with the past. What they mean is tested, and not their rows.
 fn is_about_users(table: u8) -> bool {
     use Table::*;
-    [Machine, Access, Usage, UserMachine, Visits, Decision, Upgrade, FormerFact, FormerPolicy, RevokedKeys]
+    [Machine, Access, UserMachine, Visits, Decision, Upgrade, FormerFact, FormerPolicy, RevokedKeys]
         .map(|table| table as u8)
         .contains(&table)
 }

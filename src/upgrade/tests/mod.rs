@@ -8,14 +8,17 @@ mod commands;
 mod compliance;
 mod corrections;
 mod directory;
+mod events;
 mod growth;
 mod invitations;
 mod levels;
 mod lineage;
 mod notify;
 mod recipients;
+mod replies;
 mod retention;
 mod revocation;
+mod rows;
 mod tail;
 mod ties;
 
@@ -38,8 +41,7 @@ use strongroom_domain::computers::devices::enrolled::{DeviceRecord, EnrolmentKey
 use strongroom_domain::computers::names::MachineName;
 use strongroom_domain::computers::reported::Merged;
 use strongroom_domain::computers::{ComputerEvent, MachineRecord, UserMachine};
-use strongroom_domain::context::requests::Remembered;
-use strongroom_domain::context::requests::{RequestRow, RequestSlot};
+use strongroom_domain::context::requests::{Remembered, RequestRow, RequestSlot};
 use strongroom_domain::denials::{DenialEvent, DenialTally};
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::enrolment::{EnrolmentAction, EnrolmentEvent};
@@ -48,7 +50,6 @@ use strongroom_domain::filing::KeyEvent;
 use strongroom_domain::filing::rotation::{ConfirmKey, KeyConfirmed};
 use strongroom_domain::imports::key_rows::EscrowAnswer;
 use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineKey, OlderKey};
-use strongroom_domain::naming::review::ReviewedMachine;
 use strongroom_domain::people::sessions::SessionGeneration;
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::policy::{PolicyEvent, PolicyRecord};
@@ -64,8 +65,8 @@ use strongroom_domain::reveals::{ApprovalAsked, Reveal, RevealEvent, Revealed};
 use strongroom_domain::salvage::keys::{SalvageOutcome, SalvagedKey};
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::{Row, Table};
-use strongroom_domain::testing;
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
+use strongroom_domain::{import_log, testing};
 use strongroom_store::applied::Applied;
 use strongroom_store::digest::{Digest, DigestValue};
 use strongroom_store::format::{FormatError, Payload, VERSION, decode, encode, record};
@@ -375,7 +376,7 @@ fn the_hash_of_a_journal_entry_never_changes() {
 fn commands_keep_decoding() {
     let ClusterRecord { id: cluster, name, offline_recipient, .. } = cluster();
     let Escrow { key_id, sealed, sealed_package, .. } = escrow();
-    let resealed = ResealedKey { key_id, was: [7; 32], sealed: sealed.clone(), sealed_package };
+    let resealed = ResealedKey { key_id, was: [7; 32], sealed, sealed_package };
     let approval = RequestId(Uuid::from_u128(0x12));
     let actions = vec![
         Action::Initialize(Initialize {
@@ -420,11 +421,6 @@ fn commands_keep_decoding() {
         Action::SignOut(7),
         Action::Backup(BackupAction::Export),
         Action::Enrolment(EnrolmentAction::RevokeDevice { machine: machine() }),
-        Action::Review(vec![ReviewedMachine {
-            machine: "pc-1".parse().unwrap(),
-            into: Some(machine()),
-            keys: vec![ResealedKey { key_id, was: [5; 32], sealed, sealed_package: None }],
-        }]),
     ];
     let names: Vec<_> = actions.iter().map(|action| format!("command {}", action.kind())).collect();
     check_every(names.iter().map(String::as_str).zip(actions).collect(), command);
@@ -486,137 +482,6 @@ impl CheckedRows {
     }
 }
 
-#[test]
-fn rows_of_every_table_keep_decoding() {
-    let Escrow { key_id, machine, volume, kind, sealed, sealed_package, fingerprint, user, .. } = escrow();
-    let user = user.unwrap();
-    let mut rows = CheckedRows::default();
-    rows.check("row cluster", &cluster());
-    let audit = ChainHead { sequence: 12, hash: [5; 32] };
-    rows.check("row heads", &Heads { last_stamp: Timestamp(8), audit, requests: 70_000 });
-    rows.check("row keyring", &keyring());
-    rows.check("row node", &node());
-    let record = MachineRecord {
-        id: machine.clone(),
-        users: vec![user.clone()],
-        users_seen_at: vec![Timestamp(2)],
-        first_seen: Timestamp(1),
-        rotation_owed_since: Some(Timestamp(3)),
-    };
-    rows.check("row machine", &record);
-    let key = KeyRecord {
-        id: key_id,
-        machine: machine.clone(),
-        volume: volume.clone(),
-        kind,
-        sealed,
-        sealed_package,
-        fingerprint,
-        state: KeyState::Disclosed,
-        escrowed_at: Timestamp(4),
-        escrowed_by: "spiffe://acme/agent/PC-0001".parse().unwrap(),
-        position: position(),
-    };
-    rows.check("row key", &key);
-    rows.check("row machine-key", &MachineKey { machine: machine.clone(), key_id, fingerprint });
-    rows.check("row user-machine", &UserMachine { user: user.clone(), machine: machine.clone() });
-    rows.check("row audit initialized", &audit_record(AuditEvent::Cluster(ClusterEvent::ClusterInitialized)));
-    // `remembered_replies_keep_decoding` has these rows.
-    rows.0.insert(format!("{:?}", RequestRow::TABLE));
-    let slot = RequestSlot { slot: 16_383, request: RequestId(Uuid::from_u128(0x11)) };
-    rows.check("row request-slot", &slot);
-    rows.check("row departed-node", &DepartedNode { id: 2, at: Timestamp(7), journal_missing_since: None });
-    rows.check("row reseal", &reseal_record());
-    let level = FeatureLevelRecord { level: FeatureLevel(2), raised_at: Timestamp(7), proofs_since: None };
-    rows.check("row feature-level", &level);
-    rows.check(
-        "row reconciled",
-        &ReconciledEntry { place: place(), hash: [6; 32], audit_sequence: Some(13) },
-    );
-    let olga: Identity = "spiffe://acme/officer/olga".parse().unwrap();
-    let policy =
-        PolicyRecord { version: 3, policy: "{}".to_owned(), set_at: Timestamp(7), set_by: olga.clone() };
-    rows.check("row policy", &policy);
-    let tally = RevealTally { person: Some("d01".to_owned()), slots: Slots(vec![(2_945_376, 3)]) };
-    rows.check("row reveal-tally", &tally);
-    let denied = DenialTally { person: "d01".to_owned(), slots: Slots(vec![(2_945_376, 3)]), unrecorded: 12 };
-    rows.check("row denial-tally", &denied);
-    let approval = Approval {
-        id: RequestId(Uuid::from_u128(0x12)),
-        key_id,
-        machine,
-        asked_by: asked_by(),
-        user: Some(user),
-        reason: "lost PIN".to_owned(),
-        asked_at: Timestamp(7),
-        expires_at: Timestamp(9),
-        granted_by: Some(olga),
-        asked_again: 12,
-        overruled: None,
-    };
-    rows.check("row approval", &approval);
-    let used = UsedApproval { approval: RequestId(Uuid::from_u128(0x12)), audit_sequence: 13 };
-    rows.check("row used-approval", &used);
-    let history = KeyHistory {
-        key_id,
-        disclosed_at: Some(Timestamp(5)),
-        retired_at: Some(Timestamp(6)),
-        replaced_by: Some(KeyId(Uuid::from_u128(0x23))),
-    };
-    rows.check("row key-history", &history);
-    rows.check("row key-origin", &KeyOrigin { key_id, made_at: Timestamp(7) });
-    let older = OlderKey { machine: approval.machine.clone(), number: 300, key_id, at: Timestamp(7) };
-    rows.check("row older-key", &older);
-    let name = MachineName { host: "pc-0001".to_owned(), is_told: true, machine: approval.machine.clone() };
-    rows.check("row machine-name", &name);
-    rows.check("row session-generation", &SessionGeneration { person: "d01".to_owned(), current: 7 });
-    rows.check(
-        "row enrolment-key",
-        &EnrolmentKeyRecord {
-            id: ENROLMENT_KEY,
-            scope: EnrolmentScope::KnownMachines,
-            devices: 300,
-            enrolled: 2,
-            created_by: approval.asked_by.clone(),
-            expires_at: Timestamp(7),
-            is_revoked: true,
-            revokes_devices: false,
-        },
-    );
-    rows.check(
-        "row device",
-        &DeviceRecord {
-            machine: "PC-1.Corp.example".parse().unwrap(),
-            public_key: [5; 32],
-            enrolment_key: ENROLMENT_KEY,
-            enrolled_at: Timestamp(7),
-            is_revoked: true,
-        },
-    );
-    rows.check(
-        "row backup",
-        &BackupRecord { node: 2, verified: Some(BACKUP), drill: Some((Timestamp(8), drill())) },
-    );
-    rows.check("row review", &ReviewRecord { done_at: Timestamp(7) });
-    let missing: Vec<_> = variants_of::<Table>().difference(&rows.0).cloned().collect();
-    assert!(missing.is_empty(), "tables without a vector: {missing:?}");
-}
-
-#[test]
-fn the_states_and_kinds_of_keys_keep_their_numbers() {
-    let states = vec![
-        ("key-state active", KeyState::Active),
-        ("key-state disclosed", KeyState::Disclosed),
-        ("key-state pending", KeyState::Pending),
-        ("key-state retired", KeyState::Retired),
-        ("key-state disputed", KeyState::Disputed),
-        ("key-state withdrawn", KeyState::Withdrawn),
-    ];
-    check_every(states, |state| state);
-    let kinds = SecretKind::ALL.map(|kind| (format!("secret-kind {kind}"), kind));
-    check_every(kinds.iter().map(|(name, kind)| (name.as_str(), *kind)).collect(), |kind| kind);
-}
-
 fn audit_record(event: AuditEvent) -> AuditRecord {
     AuditRecord {
         sequence: 13,
@@ -629,196 +494,6 @@ fn audit_record(event: AuditEvent) -> AuditRecord {
         denial: None,
         copied: None,
     }
-}
-
-#[test]
-fn audit_records_keep_decoding() {
-    let key_id = key_id();
-    let approval = RequestId(Uuid::from_u128(0x12));
-    let user = Some(r"CORP\d01".parse().unwrap());
-    let reveal = AuditEvent::Reveals(RevealEvent::Reveal {
-        key_id,
-        machine: Some(machine()),
-        user: None,
-        reason: "lost PIN".to_owned(),
-        denied: Some("not a user of this machine".to_owned()),
-    });
-    let recovered = AuditEvent::Backups(BackupEvent::ClusterRecovered {
-        survivor: 2,
-        lost: vec![1, 3],
-        previous: ClusterId(Uuid::from_u128(0x44)),
-    });
-    let asked = AuditEvent::Reveals(RevealEvent::ApprovalAsked {
-        approval,
-        key_id,
-        machine: machine(),
-        user: user.clone(),
-        reason: "lost PIN".to_owned(),
-        expires_at: Timestamp(9),
-    });
-    let decided = AuditEvent::Reveals(RevealEvent::ApprovalDecided {
-        approval,
-        key_id,
-        machine: machine(),
-        user: user.clone(),
-        asked_by: asked_by(),
-        granted: true,
-    });
-    let used = AuditEvent::Reveals(RevealEvent::ApprovalUsed {
-        approval,
-        key_id,
-        machine: machine(),
-        user: user.clone(),
-        asked_by: asked_by(),
-        granted_by: asked_by(),
-    });
-    let refused = AuditEvent::Reveals(RevealEvent::ApprovalRefused {
-        approval,
-        key_id: Some(key_id),
-        machine: Some(machine()),
-        user,
-        asked_by: Some(asked_by()),
-        granted: true,
-        denied: "no".to_owned(),
-    });
-    let confirmed = AuditEvent::Keys(KeyEvent::KeyConfirmed {
-        key_id,
-        machine: machine(),
-        replaced: vec![KeyId(Uuid::from_u128(0x23))],
-        rotation_owed_since: Some(Timestamp(8)),
-    });
-    let reconciled = AuditEvent::Reveals(RevealEvent::RevealReconciled {
-        place: place(),
-        reveal: Box::new(degraded_reveal()),
-    });
-    let asked_alone = AuditEvent::Reveals(RevealEvent::ApprovalAskReconciled {
-        place: place(),
-        ask: Box::new(degraded_ask()),
-    });
-    let decision = Box::new(degraded_decision());
-    let repeated = AuditEvent::Reveals(RevealEvent::RevealRepeated {
-        place: place(),
-        key_id,
-        node: 3,
-        at: Timestamp(8),
-        audit_sequence: 12,
-    });
-    let decided_alone =
-        AuditEvent::Reveals(RevealEvent::ApprovalDecisionReconciled { place: place(), decision });
-    let again = AuditEvent::Reveals(RevealEvent::ApprovalAskedAgain {
-        approval,
-        key_id,
-        machine: machine(),
-        user: Some(r"CORP\d01".parse().unwrap()),
-        times: 10,
-    });
-    let used_again = AuditEvent::Reveals(RevealEvent::ApprovalUsedAgain {
-        approval,
-        key_id,
-        machine: Some(machine()),
-        user: Some(r"CORP\d01".parse().unwrap()),
-        used_by: asked_by(),
-        first_use: 12,
-    });
-    let salvaged = AuditEvent::Keys(KeyEvent::KeySalvaged {
-        key_id,
-        machine: machine(),
-        escrowed_at: Timestamp(4),
-        position: position(),
-        instead_of: Some(key_id),
-    });
-    let events = vec![
-        ("row audit initialized", AuditEvent::Cluster(ClusterEvent::ClusterInitialized)),
-        ("row audit conflict", AuditEvent::Keys(KeyEvent::EscrowConflict { key_id, machine: machine() })),
-        ("row audit node", AuditEvent::Cluster(ClusterEvent::NodeAdmitted { node: 2 })),
-        ("row audit reveal", reveal),
-        ("row audit recovered", recovered),
-        (
-            "row audit feature-level",
-            AuditEvent::Cluster(ClusterEvent::FeatureLevelRaised { level: FeatureLevel(2) }),
-        ),
-        ("row audit removed", AuditEvent::Cluster(ClusterEvent::NodeRemoved { node: 2 })),
-        (
-            "row audit policy",
-            AuditEvent::Policy(PolicyEvent::PolicySet { version: 3, policy: "{}".to_owned() }),
-        ),
-        ("row audit approval-asked", asked),
-        ("row audit approval-decided", decided),
-        ("row audit approval-used", used),
-        ("row audit reveal-reconciled", reconciled),
-        ("row audit key-salvaged", salvaged),
-        ("row audit rotated", AuditEvent::Cluster(ClusterEvent::KeyringRotated { key_version: 2 })),
-        (
-            "row audit data-keys-dropped",
-            AuditEvent::Cluster(ClusterEvent::DataKeysDropped { key_version: 2 }),
-        ),
-        ("row audit key-confirmed", confirmed),
-        ("row audit approval-refused", refused),
-        ("row audit approval-ask-reconciled", asked_alone),
-        ("row audit approval-decision-reconciled", decided_alone),
-        ("row audit approval-asked-again", again),
-        ("row audit approval-used-again", used_again),
-        (
-            "row audit denials-unrecorded",
-            AuditEvent::Denials(DenialEvent::DenialsUnrecorded { count: 10, until: Timestamp(9) }),
-        ),
-        ("row audit reveal-repeated", repeated),
-        (
-            "row audit machines-joined",
-            AuditEvent::Computers(ComputerEvent::MachinesJoined {
-                machine: machine(),
-                name: "pc-1".parse().unwrap(),
-            }),
-        ),
-        (
-            "row audit enrolment-key-created",
-            AuditEvent::Enrolment(EnrolmentEvent::EnrolmentKeyCreated {
-                enrolment_key: ENROLMENT_KEY,
-                scope: EnrolmentScope::Machine(machine()),
-                devices: 1,
-                expires_at: Timestamp(7),
-            }),
-        ),
-        (
-            "row audit enrolment-key-revoked",
-            AuditEvent::Enrolment(EnrolmentEvent::EnrolmentKeyRevoked {
-                enrolment_key: ENROLMENT_KEY,
-                with_devices: true,
-            }),
-        ),
-        (
-            "row audit device-enrolled",
-            AuditEvent::Enrolment(EnrolmentEvent::DeviceEnrolled {
-                machine: machine(),
-                public_key: "05".to_owned(),
-                enrolment_key: ENROLMENT_KEY,
-                key_created_by: "spiffe://acme/officer/olga".parse().unwrap(),
-                denied: Some("no".to_owned()),
-            }),
-        ),
-        (
-            "row audit device-revoked",
-            AuditEvent::Enrolment(EnrolmentEvent::DeviceRevoked { machine: machine() }),
-        ),
-        ("row audit backup-exported", AuditEvent::Backups(BackupEvent::BackupExported)),
-        (
-            "row audit backup-drilled",
-            AuditEvent::Backups(BackupEvent::BackupDrilled {
-                backup_index: 300,
-                keys_opened: 2,
-                fault: drill().fault,
-            }),
-        ),
-        (
-            "row audit cluster-restored",
-            AuditEvent::Backups(BackupEvent::ClusterRestored {
-                previous: cluster().id,
-                backup_index: 300,
-                backup_at: Timestamp(7),
-            }),
-        ),
-    ];
-    check_every(events, audit_record);
 }
 
 #[test]
@@ -843,7 +518,7 @@ enum OldReply {
     AuditExpired,
     ListPartStored,
     Noted,
-    PeopleImported(Vec<strongroom_domain::import_log::ImportOutcome>),
+    PeopleImported(Vec<import_log::ImportOutcome>),
     RecipientsChanged,
     Repeatable(Revealed, RepeatLimit),
     Unfinished,
@@ -855,81 +530,6 @@ fn check_reply(name: &str, answer: &Remembered) {
     let row = old::replies::convert(&stored(name).unwrap(), (None, false), None).unwrap();
     assert_eq!((row.digest, &row.answer), ([6; 32], answer), "{name}");
     assert_eq!(record::decode::<RequestRow>(&record::encode(&row)).unwrap(), row, "{name}");
-}
-
-#[test]
-fn remembered_replies_keep_decoding() {
-    let Escrow { key_id, machine, volume, fingerprint, .. } = escrow();
-    let escrowed = Escrowed {
-        key_id,
-        machine,
-        volume,
-        fingerprint,
-        at: Timestamp(4),
-        position: position(),
-        already_escrowed: true,
-    };
-    let revealed = Revealed { key_id, audit_sequence: 13, at: Timestamp(9), position: position() };
-    let asked = ApprovalAsked { approval: RequestId(Uuid::from_u128(0x12)), expires_at: Timestamp(9) };
-    let confirmed = KeyConfirmed {
-        key_id,
-        state: KeyState::Active,
-        replaced: vec![KeyId(Uuid::from_u128(0x23))],
-        rotation_owed_since: Some(Timestamp(8)),
-    };
-    let many = vec![
-        EscrowAnswer::Escrowed(escrowed.clone()),
-        EscrowAnswer::OldDataKey { current: 2 },
-        EscrowAnswer::Refused(Refusal::Denied("no".to_owned())),
-    ];
-    let uploads = vec![
-        UploadOutcome::Taken { merged: Merged::Repeated, rotation_owed_since: Some(Timestamp(8)) },
-        UploadOutcome::Refused(Refusal::Denied("no".to_owned())),
-    ];
-    let refusal = Refusal::Denied("no".to_owned());
-    let salvaged = vec![
-        SalvageOutcome::Kept,
-        SalvageOutcome::KnownBefore,
-        SalvageOutcome::Differs,
-        SalvageOutcome::Refused(refusal),
-    ];
-    let replies = [
-        ("row request escrowed", Reply::Escrowed(escrowed)),
-        ("row request admitted", Reply::Done),
-        ("row request initialized", Reply::Done),
-        ("row request recovered", Reply::Done),
-        ("row request feature-level", Reply::FeatureLevel(FeatureLevel(2))),
-        ("row request removed", Reply::Done),
-        ("row request policy", Reply::PolicySet { version: 3 }),
-        ("row request approval-decided", Reply::ApprovalDecided),
-        ("row request old-data-key", Reply::OldDataKey { current: 2 }),
-        ("row request rotated", Reply::KeyringRotated { key_version: 2 }),
-        ("row request resealed", Reply::Resealed(reseal_record())),
-        ("row request data-keys-dropped", Reply::Done),
-        ("reply escrowed-many", Reply::EscrowedMany(many)),
-        ("reply compliance-noted", Reply::ComplianceNoted(uploads)),
-        ("reply salvaged", Reply::Salvaged(salvaged)),
-        ("reply reviewed", Reply::Done),
-        ("reply signed-out", Reply::Done),
-        ("reply enrolment-changed", Reply::Done),
-        ("reply backup-recorded", Reply::Done),
-    ];
-    replies.iter().for_each(|(name, reply)| check_reply(name, &Remembered::of(reply)));
-    let limit = RepeatLimit { shown_at: revealed.at, approved_until: None, policy_version: 0 };
-    let reveals = [
-        ("row request revealed", EarlierReveal::Shown { shown: revealed, limit, is_for_other_user: false }),
-        ("row request approval-asked", EarlierReveal::Asked(asked)),
-        ("row request reconciled", EarlierReveal::Audited(Some(13))),
-    ];
-    reveals.iter().for_each(|(name, earlier)| check_reply(name, &Remembered::of(earlier)));
-    check_reply("row request key-confirmed", &Remembered::of(&confirmed));
-    let refusals = [
-        ("row request refused", Refusal::Denied("no".to_owned())),
-        ("row request conflict", Refusal::Conflict("no".to_owned())),
-        ("row request invalid", Refusal::Invalid(Invalid::new("reason", "one"))),
-        ("row request not-found", Refusal::NotFound("no".to_owned())),
-    ];
-    refusals.into_iter().for_each(|(name, refusal)| check_reply(name, &Remembered::Refused(refusal)));
 }
 
 #[test]

@@ -1,13 +1,11 @@
 //! Golden vectors of receivers and sign-ins.
 
-use strongroom_domain::notify::NotifyEvent;
-use strongroom_domain::notify::{GivenUp, NotifyAction, ReceiverRecord};
+use strongroom_domain::notify::{GivenUp, NotifyAction, NotifyEvent, ReceiverRecord};
 use strongroom_domain::people::PersonEvent;
 use strongroom_domain::people::sessions::{NoteSignIn, SignInWay};
 use strongroom_values::ids::Role;
 
-use super::OldReply;
-use super::*;
+use super::{OldReply, *};
 
 /// The variants and tables that have their vectors here.
 pub(super) const PINNED: [&str; 6] =

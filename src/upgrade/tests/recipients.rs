@@ -3,8 +3,7 @@
 use strongroom_domain::cluster::ClusterEvent;
 use strongroom_domain::cluster::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
 
-use super::OldReply;
-use super::*;
+use super::{OldReply, *};
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]

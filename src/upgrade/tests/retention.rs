@@ -3,8 +3,7 @@
 use strongroom_domain::audit::expiry::AuditExpiry;
 use strongroom_domain::trail::TrailEvent;
 
-use super::OldReply;
-use super::*;
+use super::{OldReply, *};
 
 /// The variants and tables that have their vectors here.
 pub(super) const PINNED: [&str; 3] = ["AuditExpiry", "AuditExpired", "ExpireAudit"];

@@ -2,13 +2,11 @@
 
 use strongroom_domain::enrolment::EnrolmentEvent;
 use strongroom_domain::enrolment::certificates::UsedCertificates;
-use strongroom_domain::revocation::RevocationEvent;
-use strongroom_domain::revocation::{ArrivingList, ListPart, ListRecord};
+use strongroom_domain::revocation::{ArrivingList, ListPart, ListRecord, RevocationEvent};
 use strongroom_values::certificates::{ComputerCertificate, ListHeading, ListVersion};
 use strongroom_values::ids::DeviceId;
 
-use super::OldReply;
-use super::*;
+use super::{OldReply, *};
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]

@@ -10,15 +10,14 @@ use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::escrow::Escrow;
 use strongroom_domain::keys::sealer::KeyPlace;
 use strongroom_domain::keys::{self, KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
-use strongroom_domain::reveals::Reveal;
-use strongroom_domain::reveals::RevealEvent;
+use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reveals::many::RevealMany;
 use strongroom_domain::reveals::tallies::RevealTally;
+use strongroom_domain::reveals::{Reveal, RevealEvent};
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_domain::testing::{apply, command, escrow, identity, initialize, machine, reveal};
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{DeviceId, LogPosition, MachineId, RequestId, Role};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::{Fingerprint, Sealed};
@@ -26,7 +25,7 @@ use strongroom_values::sealed::{Fingerprint, Sealed};
 use super::levels::RawRows;
 use super::{framed, old_bytes};
 use crate::OldEntry;
-use crate::commands::{Filing, Replaced, SealedCopy, Sealings};
+use crate::commands::{Filing, Replaced, ReviewedMachine, SealedCopy, Sealings};
 
 struct Tail {
     rows: RawRows,
@@ -63,7 +62,10 @@ impl Tail {
             request: RequestId::of_import(officer),
             ..command
         };
-        self.execute_as(&command, Replaced::Filing(Filing::Correct(correction), Sealings(sealings)));
+        self.execute_as(
+            &command,
+            Replaced::Filing(Filing::Correct(correction), Sealings { copies: sealings, joins: Vec::new() }),
+        );
     }
 
     fn execute_as(&mut self, command: &Command, action: impl Serialize) {
@@ -234,6 +236,27 @@ fn a_key_moves_with_the_sealing_that_the_old_node_has_sent_in_its_second_round()
     let place = KeyPlace { machine: to.clone(), ..key.place() };
     tail.correct("olga", rename, vec![SealedCopy { key: resealed, to: place }]);
     assert_eq!(tail.key(1), Some(KeyRecord { machine: to, sealed, ..key }));
+}
+
+#[test]
+fn two_records_are_joined_with_the_sealing_that_the_old_leader_has_sent() {
+    let mut tail = Tail::new();
+    let [into, from] =
+        ["DESK.corp.example", "DESK.old.example"].map(|name| name.parse::<MachineId>().unwrap());
+    for (number, machine) in [(2, into.clone()), (3, from.clone())] {
+        tail.run(Role::Importer, Action::Escrow(Escrow { machine, ..escrow(number) }));
+    }
+    let policy = r#"{"domains": {"old.example": "corp.example"}}"#.to_owned();
+    tail.run(Role::Officer, Action::SetPolicy(SetPolicy { policy, replaces: 0 }));
+
+    let key = tail.key(3).unwrap();
+    let sealed = Sealed { nonce: [9; 12], ..key.sealed.clone() };
+    let was = sealed_digest(&key);
+    let keys = vec![ResealedKey { key_id: key.id, was, sealed: sealed.clone(), sealed_package: None }];
+    let join = ReviewedMachine { machine: from.clone(), into: Some(into.clone()), keys };
+    tail.execute_as(&command(99, Role::Node, Action::Review(Vec::new())), Replaced::Review(vec![join]));
+    assert_eq!(tail.key(3), Some(KeyRecord { machine: into, sealed, ..key }));
+    assert_eq!(computers::machine(&tail.rows, &from).unwrap(), None);
 }
 
 #[test]

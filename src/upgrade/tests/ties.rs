@@ -1,5 +1,7 @@
 //! What becomes of the sign-ins of level 14. The states in `testdata/levels.lz4` are too old to have days of use.
 
+use strongroom_domain::approvals::{Request, RequestedAction};
+use strongroom_domain::callers::invitee::{Invitee, Seat};
 use strongroom_domain::callers::reason::{EndCause, Reason};
 use strongroom_domain::callers::source::Credential;
 use strongroom_domain::compliance::ReportRules;
@@ -19,8 +21,9 @@ use strongroom_domain::state::keyed::{self, KeyedRow as _};
 use strongroom_domain::state::{self, StateExt as _, decision};
 use strongroom_domain::testing::{self, command, escrow, identity, initialize, machine};
 use strongroom_domain::trail;
-use strongroom_values::ids::{DeviceId, LogPosition, Role, Timestamp, UserName};
+use strongroom_values::ids::{DeviceId, LogPosition, RequestId, Role, Timestamp, UserName};
 use strongroom_values::tally::DAY_MS;
+use uuid::Uuid;
 
 use super::levels::RawRows;
 use crate::OldEntry;
@@ -199,6 +202,28 @@ fn a_reveal_in_the_old_log_to_a_user_without_a_tie_is_recorded_as_shown() {
         _ => None,
     });
     assert_eq!(Vec::from_iter(shown), [false, true]);
+}
+
+#[test]
+fn a_request_that_was_void_stays_ended() {
+    let mut old = Old::with_computers(1);
+    let (by, at) = (identity(Role::Officer, "ann"), old.noon(0));
+    let policy = |replaces| RequestedAction::SetPolicy { policy: "{}".to_owned(), replaces };
+    let in_force = strongroom_domain::policy::policy_version(&old.rows).unwrap();
+    let without_invitation = RequestedAction::Admit {
+        invitation: RequestId(Uuid::from_u128(9)),
+        invitee: Invitee::Nodes { count: 1, seat: Seat::Voter },
+        public_key: [1; 32],
+        peer_address: String::new(),
+    };
+    for (number, deed) in (1..).zip([policy(in_force), policy(in_force + 1), without_invitation]) {
+        let request = Request::new(RequestId(Uuid::from_u128(number << 64)), deed, (by.clone(), false), at);
+        let key = request.row_key();
+        request.put(&mut old.rows, &key);
+    }
+    old.upgraded_on(1);
+    let open = Request::queue(&old.rows, old.noon(1)).unwrap();
+    assert_eq!(Vec::from_iter(open.into_iter().map(|request| request.deed)), [policy(in_force)]);
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         FeatureLevelRecord,
         PolicyRecord,
         MachineRecord,
-        computers::MachineAccess,
+        computers::Computer,
         people::Person,
         UserMachine,
         LastContact,

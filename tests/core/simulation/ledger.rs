@@ -7,12 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
-use strongroom_domain::audit;
 use strongroom_domain::dispatch::{Answer, Command};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::SameBytes;
-use strongroom_domain::trail;
 use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::{audit, trail};
 use strongroom_replication::storage::Storage;
 use strongroom_replication::storage::log_store::{log_id, position};
 use strongroom_replication::types::{LogId, Vote};

@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::escrow::Escrowed;
 use strongroom_domain::keys::{self, KeyRecord};
-use strongroom_domain::reveals::RevealEvent;
-use strongroom_domain::reveals::Revealed;
 use strongroom_domain::reveals::decide::REPEAT_MAX_MS;
+use strongroom_domain::reveals::{RevealEvent, Revealed};
 use strongroom_domain::state::Rows;
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_node::raft::Committed;
 use strongroom_values::ids::{KeyId, Timestamp};
 use strongroom_values::sealed::Fingerprint;

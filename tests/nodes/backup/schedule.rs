@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use strongroom_domain::backups::BackupEvent;
+
 use super::*;
 use crate::common::steps::escrow;
-use strongroom_domain::backups::BackupEvent;
 
 fn warns(status: &StatusResponse, what: &str) -> bool {
     status.warnings.iter().any(|warning| warning.contains(what))

@@ -190,7 +190,8 @@ async fn a_replaced_offline_identity_opens_no_later_backup() {
 
     let records = trail::audit_after(&site.test, 1, ChainHead::default()).await;
     let events = records.into_iter().map(|record| record.event);
-    let events: Vec<_> = events.filter(|event| format!("{event:?}").starts_with("Recipient")).collect();
+    let events: Vec<_> =
+        events.filter(|event| format!("{event:?}").starts_with("Cluster(Recipient")).collect();
     let asked_by = "spiffe://test/officer/ann".parse().expect("an identity");
     assert_eq!(
         events,

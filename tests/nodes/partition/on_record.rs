@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::filing::KeyEvent;
 use strongroom_domain::reveals::RevealEvent;
-use strongroom_domain::trail::AuditRecord;
-use strongroom_domain::trail::{self, AuditEvent};
+use strongroom_domain::trail::{self, AuditEvent, AuditRecord};
 use strongroom_protocol::proto::FindRequest;
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{Identity, KeyId, NodeId};

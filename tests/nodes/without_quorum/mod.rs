@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use strongroom_domain::reveals::RevealEvent;
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{JournalPlace, NodeId};
 
 use crate::common::*;

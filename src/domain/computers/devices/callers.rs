@@ -7,11 +7,11 @@ use strongroom_values::ids::{DeviceId, Identity, KeyId, Role, Timestamp};
 use strongroom_values::tally::DAY_MS;
 
 use super::enrolled::{DeviceRecord, EnrolmentScope, Namesakes};
+use super::installations::{Installation, host_of};
 use super::{DEVICES_MAX, KnownDevice, TrustLevel, remember_key};
 use crate::callers::reason::EndCause;
 use crate::computers::reported::contact::is_contact_due;
-use crate::computers::row::{Computer, MachineAccess};
-use crate::computers::usage::{Installation, host_of};
+use crate::computers::row::Computer;
 use crate::keys::is_in_use;
 use crate::keys::rotation::MachineKeyState;
 use crate::state::features::FeatureLevelRecord;
@@ -34,7 +34,7 @@ impl Computer {
         if self.replacement_of(Some(id)).is_some_and(|later| self.is_vouched_for(later.device)) {
             self.demote_sole_devices(|device| device.id == id);
         }
-        let installation = self.usage.entry(Some(id));
+        let installation = self.installation_mut(Some(id));
         if !was_last || is_contact_due(Some(installation.heard_at), now) {
             (installation.heard_at, installation.successor) = (now, None);
         }
@@ -57,10 +57,10 @@ impl Computer {
         } else if new.standing == TrustLevel::Alone && self.has_other_device(id) {
             new.standing = TrustLevel::Unproved;
         }
-        self.row.devices.push(new);
+        self.devices.push(new);
         // A fleet key stays the same device when a Mac is reinstalled, so the cluster cannot tell installations apart.
         let began_at = (!is_first && !is_fleet).then_some(now);
-        *self.usage.entry(Some(id)) = Installation {
+        *self.installation_mut(Some(id)) = Installation {
             device: Some(id),
             heard_at: now,
             began_at,
@@ -71,8 +71,8 @@ impl Computer {
             let earlier = self.devices.iter().filter(|device| device.id != id);
             let dropped =
                 earlier.min_by_key(|device| self.retention_rank(device, now)).map(|device| device.id);
-            self.row.devices.retain(|device| Some(device.id) != dropped);
-            self.usage.installations.retain(|installation| installation.device != dropped);
+            self.devices.retain(|device| Some(device.id) != dropped);
+            self.installations.retain(|installation| installation.device != dropped);
             self.assignments.end(now, EndCause::DeviceGone, |old| old.source.device() == dropped);
         }
         Ok(())
@@ -93,7 +93,7 @@ impl Computer {
     /// Records the host name that `device` has reported.
     pub(crate) fn note_reported_name(&mut self, device: Option<DeviceId>, name: &str) {
         if device.is_some() && !name.is_empty() {
-            self.usage.entry(device).name = host_of(name);
+            self.installation_mut(device).name = host_of(name);
         }
     }
 
@@ -101,8 +101,8 @@ impl Computer {
     /// was issued for this one computer.
     pub(crate) fn note_enrolled(&mut self, id: DeviceId, is_named: bool) {
         if self.device(id).is_some() {
-            self.usage.entry(Some(id)).is_revoked = false;
-            self.row.sender.device = None;
+            self.installation_mut(Some(id)).is_revoked = false;
+            self.sender.device = None;
             if is_named {
                 self.promote_device(id, TrustLevel::Accepted);
             }
@@ -111,7 +111,10 @@ impl Computer {
 
     /// Raises a device to a trust level at which it is authoritative, and stops withholding its keys.
     pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
-        self.row.promote_device(id, standing);
+        self.devices
+            .iter_mut()
+            .filter(|device| device.id == id)
+            .for_each(|device| device.standing = standing);
         self.release_keys_of(Some(id));
         self.request_volume_check();
     }
@@ -119,26 +122,11 @@ impl Computer {
     /// Demotes the sole devices that `is_doubted` selects. A renamed computer is spared if another computer has taken
     /// its old name, because the doubt concerns only that name.
     pub(crate) fn doubt_sole_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
-        let installations = || self.usage.installations.iter();
+        let installations = || self.installations.iter();
         let renamed = installations()
             .filter(|earlier| installations().any(|later| self.is_second_computer(later, earlier)));
         let renamed = Vec::from_iter(renamed.filter_map(|earlier| earlier.device));
         self.demote_sole_devices(|device| !renamed.contains(&device.id) && is_doubted(device));
-    }
-}
-
-impl MachineAccess {
-    /// Raises a device to a trust level at which it is authoritative.
-    pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
-        self.devices
-            .iter_mut()
-            .filter(|device| device.id == id)
-            .for_each(|device| device.standing = standing);
-        // If another device sent the stored report, the keys stay withheld: only this device's next report shows
-        // whether it has a new disk.
-        if self.reporter.and_then(|(device, _)| device).is_none_or(|reporter| reporter == id) {
-            self.release_keys_of(Some(id));
-        }
     }
 
     /// Makes the device `id` the most recent caller. Returns `false` if the device is not known.
@@ -192,6 +180,30 @@ impl MachineAccess {
         }
         self.withhold(&keys);
     }
+
+    /// Rejects a device, ends its assignments, and withholds the `keys` that it has escrowed. If only rejected devices are
+    /// left, also forgets which drives they reported as locked.
+    pub(crate) fn reject(&mut self, id: DeviceId, keys: Vec<KeyId>, now: Timestamp) {
+        self.devices
+            .iter_mut()
+            .filter(|device| device.id == id)
+            .for_each(|device| device.standing = TrustLevel::Rejected);
+        self.withhold(&keys);
+        self.assignments.end(now, EndCause::DeviceGone, |old| old.source.device() == Some(id));
+        if self.devices.iter().all(|device| self.is_rejected(Some(device.id)))
+            && self.installation(None).is_none()
+        {
+            self.locked.clear();
+        }
+    }
+
+    /// Records that an officer has revoked a device.
+    pub(crate) fn note_revoked(&mut self, id: DeviceId) {
+        self.installations
+            .iter_mut()
+            .filter(|installation| installation.device == Some(id))
+            .for_each(|installation| installation.is_revoked = true);
+    }
 }
 
 /// The keys that a device escrowed before the cluster began to record proofs. A device with a certificate from another
@@ -222,38 +234,4 @@ fn keys_stored_before_proofs(
 pub(crate) fn proofs_since(rows: &dyn Rows) -> Result<Timestamp, StateError> {
     let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
     Ok(level.proofs_since.unwrap_or(level.raised_at))
-}
-
-impl Computer {
-    /// Like [`MachineAccess::reject`]. If only rejected devices are left, also forgets which drives they reported as
-    /// locked.
-    pub(crate) fn reject(&mut self, id: DeviceId, keys: Vec<KeyId>, now: Timestamp) {
-        self.row.reject(id, keys, now);
-        if self.devices.iter().all(|device| self.is_rejected(Some(device.id)))
-            && self.usage.of(None).is_none()
-        {
-            self.usage.locked.clear();
-        }
-    }
-
-    /// Records that an officer has revoked a device.
-    pub(crate) fn note_revoked(&mut self, id: DeviceId) {
-        self.usage
-            .installations
-            .iter_mut()
-            .filter(|installation| installation.device == Some(id))
-            .for_each(|installation| installation.is_revoked = true);
-    }
-}
-
-impl MachineAccess {
-    /// Rejects a device, ends its assignments, and withholds the `keys` that it has escrowed.
-    pub(crate) fn reject(&mut self, id: DeviceId, keys: Vec<KeyId>, now: Timestamp) {
-        self.devices
-            .iter_mut()
-            .filter(|device| device.id == id)
-            .for_each(|device| device.standing = TrustLevel::Rejected);
-        self.withhold(&keys);
-        self.assignments.end(now, EndCause::DeviceGone, |old| old.source.device() == Some(id));
-    }
 }

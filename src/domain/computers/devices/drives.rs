@@ -8,11 +8,11 @@ use strongroom_values::words::{Conversion, Protection, VolumeKind};
 
 use super::TrustLevel;
 use super::enrolled::DeviceRecord;
+use super::installations::LockedKey;
 use super::system_volume::{SystemVolume, system_volume_of};
 use crate::computers::MachineRecord;
 use crate::computers::reported::{MachineReport, VolumeReport};
 use crate::computers::row::Computer;
-use crate::computers::usage::LockedKey;
 use crate::keys::lookup::made_at;
 use crate::keys::rotation::{MachineKeyState, keys_of};
 use crate::keys::sources::KeySources;
@@ -52,8 +52,7 @@ impl Computer {
         (report, at): (&MachineReport, Timestamp),
         now: Timestamp,
     ) -> Result<Option<ObsoleteKeys>, StateError> {
-        let needs_keys =
-            device.is_some() || !self.usage.locked.is_empty() || report.volumes.iter().any(is_locked);
+        let needs_keys = device.is_some() || !self.locked.is_empty() || report.volumes.iter().any(is_locked);
         let keys = if needs_keys { keys_of(rows, &machine.id)? } else { Vec::new() };
         let Some(id) = device else {
             self.note_locks(device, report, &keys, now);
@@ -69,7 +68,7 @@ impl Computer {
         let salvaged = self.salvaged_keys_of(rows, id, &keys)?;
         if self.trust_level(device) == TrustLevel::Unproved {
             // A device with a computer certificate is unverified only if it dates from before feature level 13.
-            if self.usage.of(device).is_some_and(|installation| installation.has_certificate) {
+            if self.installation(device).is_some_and(|installation| installation.has_certificate) {
                 self.promote_device(id, TrustLevel::Proved);
             } else if self.is_only_claimant(id, &keys, &salvaged) {
                 self.promote_device(id, TrustLevel::Alone);
@@ -150,7 +149,7 @@ impl Computer {
     ) {
         let mut locked = Vec::new();
         for key in keys.iter().map(|stored| &stored.key) {
-            let before = self.usage.locked(key.id).cloned();
+            let before = self.locked(key.id).cloned();
             // A stranger must not be able to mark the system drive as locked by listing its key ID.
             let may_lock = self.is_authoritative(device) || is_data_drive(&key.volume);
             locked.extend(match volume_of(report, key) {
@@ -161,7 +160,7 @@ impl Computer {
                 _ => before,
             });
         }
-        self.usage.locked = locked;
+        self.locked = locked;
     }
 
     /// The salvaged keys that the device `id` may have escrowed: they have its identity, and it had enrolled by then.
@@ -186,7 +185,7 @@ impl Computer {
     /// it has sent no secret that had been revealed.
     fn is_only_claimant(&self, id: DeviceId, keys: &[MachineKeyState], salvaged: &[KeyId]) -> bool {
         let mut in_use = keys.iter().map(|stored| &stored.key).filter(|key| is_in_use(key));
-        let learnt = self.usage.of(Some(id)).map_or(&[][..], |installation| &installation.learnt);
+        let learnt = self.installation(Some(id)).map_or(&[][..], |installation| &installation.learnt);
         !self.has_other_device(id)
             && learnt.is_empty()
             && in_use.all(|key| self.has_proved(Some(id), key.id) || salvaged.contains(&key.id))
@@ -209,11 +208,7 @@ impl Computer {
             _ if key.volume.is_removable() || system_volume_of(report).is_none() => false,
             _ if self.has_proved(device, key.id) => true,
             // The locked drive may be in another computer with the same name.
-            _ if self.usage.locked(key.id).is_some()
-                && device.is_some_and(|id| self.has_other_device(id)) =>
-            {
-                false
-            }
+            _ if self.locked(key.id).is_some() && device.is_some_and(|id| self.has_other_device(id)) => false,
             // The agent has replaced a salvaged key, because it could not prove that key.
             None if salvaged.contains(&key.id) => is_present,
             None if key.escrowed_by.role == Role::Agent && !would_be_listed => {
@@ -222,7 +217,7 @@ impl Computer {
             None => {
                 // A sole device may be unable to verify itself, because the only key that it could send was revealed.
                 let sent_revealed_key =
-                    self.usage.of(device).is_some_and(|installation| !installation.learnt.is_empty());
+                    self.installation(device).is_some_and(|installation| !installation.learnt.is_empty());
                 (self.is_vouched_for(device) || sent_revealed_key)
                     && would_be_listed
                     && (is_complete || !key.volume.is_of_directory())

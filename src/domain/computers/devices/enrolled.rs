@@ -20,7 +20,7 @@ use strongroom_values::typed::lower;
 
 use crate::computers::lookup;
 use crate::computers::names::{CALLED_MAX, resolve};
-use crate::computers::usage::Usage;
+use crate::computers::row::Computer;
 use crate::state::keyed::KeyedRow;
 use crate::state::rows::row;
 use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _, Table};
@@ -115,7 +115,7 @@ impl EnrolmentKeyRecord {
 }
 
 impl DeviceRecord {
-    /// The device's id in [`MachineAccess::devices`](crate::computers::MachineAccess::devices).
+    /// The device's id in [`Computer::devices`](crate::computers::Computer::devices).
     pub fn id(&self) -> DeviceId {
         DeviceId::of(&self.public_key)
     }
@@ -164,8 +164,8 @@ impl DeviceRecord {
     pub fn with_others_in_use(self, rows: &dyn Rows) -> Result<Vec<Self>, StateError> {
         let mut devices = Namesakes::of(rows, &self.machine)?.earlier;
         if !devices.is_empty() {
-            let usage = Usage::read(rows, &resolve(rows, &self.machine, "")?.id().row_key())?;
-            let heard_at = |device: &Self| Some(usage.as_ref()?.of(Some(device.id()))?.heard_at);
+            let computer = Computer::read(rows, &resolve(rows, &self.machine, "")?.id())?;
+            let heard_at = |device: &Self| Some(computer.installation(Some(device.id()))?.heard_at);
             devices.retain(|device| heard_at(device) > Some(self.enrolled_at));
         }
         devices.push(self);

@@ -7,11 +7,12 @@
 //! - A silent device is *replaced* by a later one that is verified or accepted, or by an authoritative successor.
 //! - A renamed computer is not replaced by one that takes its old name. The newcomer is a *second computer*.
 
-use strongroom_values::ids::{DeviceId, Timestamp};
+use serde::{Deserialize, Serialize};
+use strongroom_values::ids::{DeviceId, KeyId, MachineId, Timestamp, VolumeId};
+use strongroom_values::typed::lower;
 
 use super::{DEVICES_MAX, KnownDevice, TrustLevel};
 use crate::computers::row::Computer;
-use crate::computers::usage::{Installation, host_of};
 use crate::keys::KeyRecord;
 
 impl Computer {
@@ -23,7 +24,7 @@ impl Computer {
 
     /// Whether `device` is neither rejected, revoked nor replaced.
     pub(crate) fn is_in_use(&self, device: Option<DeviceId>) -> bool {
-        self.usage.of(device).is_some_and(|installation| !installation.is_revoked)
+        self.installation(device).is_some_and(|installation| !installation.is_revoked)
             && !self.is_rejected(device)
             && self.replacement_of(device).is_none()
     }
@@ -44,7 +45,7 @@ impl Computer {
     }
 
     pub(crate) fn heard_at(&self, device: Option<DeviceId>) -> Timestamp {
-        self.usage.of(device).map(|installation| installation.heard_at).unwrap_or_default()
+        self.installation(device).map(|installation| installation.heard_at).unwrap_or_default()
     }
 
     /// Whether `earlier` has not called since `later` first did, and may have been the same computer.
@@ -58,22 +59,19 @@ impl Computer {
 
     /// The first installation that has replaced `device`.
     pub(crate) fn replacement_of(&self, device: Option<DeviceId>) -> Option<&Installation> {
-        let earlier = self.usage.of(device)?;
+        let earlier = self.installation(device)?;
         let may_replace = |later: &Installation| {
             self.is_vouched_for(later.device)
                 || (earlier.successor == later.device && self.is_authoritative(later.device))
         };
-        self.usage
-            .installations
-            .iter()
-            .find(|later| self.may_be_replaced_by(earlier, later) && may_replace(later))
+        self.installations.iter().find(|later| self.may_be_replaced_by(earlier, later) && may_replace(later))
     }
 
     /// When `device` was replaced; `None` if it was not, or if one of its drives is known to be still in the computer.
     pub fn replaced_since(&self, device: Option<DeviceId>) -> Option<Timestamp> {
         let later = self.replacement_of(device)?;
-        let has_drive = self.usage.of(device)?.successor.is_some()
-            || self.usage.locked.iter().any(|locked| self.has_proved(device, locked.key_id));
+        let has_drive = self.installation(device)?.successor.is_some()
+            || self.locked.iter().any(|locked| self.has_proved(device, locked.key_id));
         (!has_drive).then(|| self.first_check_in_at(later.device))
     }
 
@@ -96,8 +94,7 @@ impl Computer {
     /// The installations that have taken the old name of a renamed computer.
     pub(crate) fn second_computers(&self) -> impl Iterator<Item = &Installation> {
         let candidates = || {
-            self.usage
-                .installations
+            self.installations
                 .iter()
                 .filter(|installation| !installation.is_revoked && !self.is_rejected(installation.device))
         };
@@ -124,7 +121,7 @@ impl Computer {
 
     /// Whether an authoritative device that is in use reports the host name `name`.
     pub(crate) fn is_called(&self, name: &str) -> bool {
-        let (name, mut installations) = (host_of(name), self.usage.installations.iter());
+        let (name, mut installations) = (host_of(name), self.installations.iter());
         installations.any(|installation| {
             installation.name == name
                 && self.is_authoritative(installation.device)
@@ -134,7 +131,54 @@ impl Computer {
 
     /// Whether `device` is the successor of `earlier`, directly or through a chain of successors.
     pub(crate) fn has_successor(&self, earlier: &Installation, device: Option<DeviceId>) -> bool {
-        let next = |id: &DeviceId| self.usage.of(Some(*id))?.successor;
+        let next = |id: &DeviceId| self.installation(Some(*id))?.successor;
         std::iter::successors(earlier.successor, next).take(DEVICES_MAX).any(|id| Some(id) == device)
     }
+}
+
+/// The operating system installation behind one device. A device's key pair is stored on the system drive, so a
+/// reinstallation creates a new device.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Installation {
+    /// The device; `None` for the callers whose certificates were issued by hand.
+    pub device: Option<DeviceId>,
+    /// When the device last contacted the cluster. To save writes, this may lag by up to half a day, but it is always
+    /// updated if another device has called in between. So it shows whether this device has called since a newer one
+    /// first did.
+    pub heard_at: Timestamp,
+    /// When this installation first called, if the computer had another before; `None` for the first. For example, a
+    /// computer that enrols in March and is reinstalled in June has `None` and June. A device that has sent the key of
+    /// an earlier system drive takes over the value of that installation.
+    pub began_at: Option<Timestamp>,
+    /// The later device that has sent one of this device's keys, while this device was silent.
+    pub successor: Option<DeviceId>,
+    /// The device has enrolled with a computer certificate that vouches for its name.
+    pub has_certificate: bool,
+    /// An officer has revoked the device.
+    pub is_revoked: bool,
+    /// The keys that a person had already seen when the device sent them, so that it may have got them from that
+    /// person.
+    pub learnt: Vec<KeyId>,
+    /// The host name in the device's last report, in lower case; may be empty.
+    pub name: String,
+    /// The serial number that the device has reported.
+    pub serial: Option<MachineId>,
+}
+
+/// The key of a locked drive.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LockedKey {
+    /// The key.
+    pub key_id: KeyId,
+    /// The drive, as the report names it.
+    pub volume: VolumeId,
+    /// The first report that showed the drive as locked since it was last open.
+    pub since: Timestamp,
+}
+
+/// The host part of `name` in lower case, for comparisons; empty if `name` is not valid.
+pub fn host_of(name: &str) -> String {
+    MachineId::called(name).map(|id| lower(id.parts().0)).unwrap_or_default()
 }

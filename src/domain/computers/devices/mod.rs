@@ -16,7 +16,7 @@ pub mod agent_record;
 pub(crate) mod callers;
 pub(crate) mod drives;
 pub mod enrolled;
-mod installations;
+pub mod installations;
 mod proofs;
 mod sender;
 pub mod system_volume;

@@ -7,7 +7,7 @@ use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
 use strongroom_values::key_state::KeyState;
 
 use super::{KnownDevice, TrustLevel, remember_key};
-use crate::computers::row::{Computer, MachineAccess};
+use crate::computers::row::Computer;
 use crate::keys::lookup::made_at;
 use crate::keys::rotation::{self, MachineKeyState};
 use crate::keys::{KeyRecord, is_data_drive};
@@ -57,7 +57,7 @@ impl Computer {
         );
         let is_evidence = self.is_evidence(rows, device, key, keys)?;
         if self.is_trusted(device) && others.is_empty() {
-            self.row.withheld.retain(|withheld| copies.iter().all(|copy| copy.key.id != *withheld));
+            self.withheld.retain(|withheld| copies.iter().all(|copy| copy.key.id != *withheld));
         }
         // If an importer has the key too, that verifies the devices that have sent it.
         let (mut vouched, mut standing) = (others.clone(), TrustLevel::Proved);
@@ -114,10 +114,9 @@ impl Computer {
     /// Records that the device `id` has proved `key`, and whether the secret had been revealed before.
     pub fn note_proof(&mut self, id: DeviceId, key: KeyId, is_revealed: bool) {
         if is_revealed && !self.has_proved(Some(id), key) {
-            remember_key(&mut self.usage.entry(Some(id)).learnt, key);
+            remember_key(&mut self.installation_mut(Some(id)).learnt, key);
         }
-        self.row
-            .devices
+        self.devices
             .iter_mut()
             .filter(|device| device.id == id)
             .for_each(|device| remember_key(&mut device.proved, key));
@@ -133,13 +132,13 @@ impl Computer {
         is_system: bool,
         made_at: Timestamp,
     ) {
-        let Some(installation) = self.usage.of(Some(id)).cloned() else { return };
+        let Some(installation) = self.installation(Some(id)).cloned() else { return };
         let mut began_at = installation.began_at;
         for other in others {
-            let Some(earlier) = self.usage.of(Some(*other)) else { continue };
+            let Some(earlier) = self.installation(Some(*other)) else { continue };
             began_at = began_at.min(earlier.began_at);
             if self.is_silent_since(earlier, &installation) && !self.has_successor(earlier, Some(id)) {
-                self.usage.entry(Some(*other)).successor = Some(id);
+                self.installation_mut(Some(*other)).successor = Some(id);
             }
         }
         // An import may bring the new key of a reinstalled computer before its agent calls. So an imported key shows
@@ -151,12 +150,10 @@ impl Computer {
             began_at = None;
         }
         if is_system {
-            self.usage.entry(Some(id)).began_at = began_at;
+            self.installation_mut(Some(id)).began_at = began_at;
         }
     }
-}
 
-impl MachineAccess {
     /// Whether sending the secret of `key`, one of the escrowed `keys`, shows that `device` has the computer's disk.
     pub(crate) fn is_evidence(
         &self,

@@ -16,7 +16,8 @@ impl Sender {
             // After a merge, it is not known until the next report.
             None => return Ok(known),
         };
-        let (Some(device), Some(installation)) = (computer.device(id), computer.usage.of(Some(id))) else {
+        let (Some(device), Some(installation)) = (computer.device(id), computer.installation(Some(id)))
+        else {
             return Ok(known);
         };
         let enrolment_key = match known.device == Some(id) {

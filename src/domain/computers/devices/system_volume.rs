@@ -7,13 +7,13 @@ use strongroom_values::words::VolumeKind;
 
 use crate::computers::MachineRecord;
 use crate::computers::reported::{MachineReport, VolumeReport};
-use crate::computers::row::MachineAccess;
+use crate::computers::row::Computer;
 use crate::keys::lookup::made_at;
 use crate::keys::rotation::keys_of;
 use crate::keys::{KeyRecord, is_in_use};
 use crate::state::{Rows, StateError};
 
-impl MachineAccess {
+impl Computer {
     /// Makes the next report compare the system volume with the escrowed keys, even if it repeats the last report.
     pub(crate) fn request_volume_check(&mut self) {
         if let Some(system) = &mut self.system_volume {

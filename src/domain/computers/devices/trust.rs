@@ -10,11 +10,11 @@
 use strongroom_values::ids::{DeviceId, KeyId, Role};
 
 use super::{KnownDevice, TrustLevel};
-use crate::computers::row::MachineAccess;
+use crate::computers::row::Computer;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
 
-impl MachineAccess {
+impl Computer {
     /// The device with this id.
     pub fn device(&self, id: DeviceId) -> Option<&KnownDevice> {
         self.devices.iter().find(|device| device.id == id)
@@ -29,11 +29,6 @@ impl MachineAccess {
     /// such a device *believed*.
     pub fn is_authoritative(&self, device: Option<DeviceId>) -> bool {
         !matches!(self.trust_level(device), TrustLevel::Unproved | TrustLevel::Rejected)
-    }
-
-    /// Whether `device` may confirm or retire `key`.
-    pub fn may_confirm_or_retire(&self, device: Option<DeviceId>, key: KeyId) -> bool {
-        self.is_trusted(device) || self.has_proved(device, key)
     }
 
     pub(crate) fn is_rejected(&self, device: Option<DeviceId>) -> bool {

@@ -1,5 +1,5 @@
 //! What a computer records about each of its keys: whether the key is proved, withheld, confirmed, shared, closed or
-//! reused. [`MachineAccess`] explains these marks. They follow a key that gets a new ID or moves to another computer.
+//! reused. [`Computer`] explains these marks. They follow a key that gets a new ID or moves to another computer.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,7 @@ use strongroom_values::ids::{DeviceId, KeyId, RequestId, Role, Timestamp};
 
 use crate::callers::reason::EndCause;
 use crate::computers::devices::{WITHHELD_MAX, remember_key};
-use crate::computers::row::{Computer, MachineAccess};
-use crate::computers::usage::Usage;
+use crate::computers::row::Computer;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -16,23 +15,6 @@ use crate::state::{Rows, RowsExt as _, StateError};
 const USED_AGAIN_MAX: usize = 64;
 
 impl Computer {
-    /// Moves the marks of a key from its `old` ID to its `new` one.
-    pub(crate) fn rename_key(&mut self, old: KeyId, new: KeyId) {
-        self.row.rename_key(old, new);
-        self.usage.rename_key(old, new);
-    }
-}
-
-impl Usage {
-    /// Moves the marks of a key from its `old` ID to its `new` one.
-    fn rename_key(&mut self, old: KeyId, new: KeyId) {
-        let learnt = self.installations.iter_mut().flat_map(|installation| &mut installation.learnt);
-        let locked = self.locked.iter_mut().map(|locked| &mut locked.key_id);
-        learnt.chain(locked).filter(|key| **key == old).for_each(|key| *key = new);
-    }
-}
-
-impl MachineAccess {
     /// Reopens `key`, because an authoritative device still has it.
     pub(crate) fn reopen(&mut self, key: KeyId) {
         self.closed_keys.retain(|closed| *closed != key);
@@ -100,7 +82,15 @@ impl MachineAccess {
         let closed = self.closed_keys.iter_mut().chain(self.object_keys.iter_mut().map(|pair| &mut pair.key));
         self.assignments.rename_key(old, new);
         let used = self.used_again.iter_mut().map(|(key, _)| key);
-        listed.chain(closed).chain(used).filter(|key| **key == old).for_each(|key| *key = new);
+        let learnt = self.installations.iter_mut().flat_map(|installation| &mut installation.learnt);
+        let locked = self.locked.iter_mut().map(|locked| &mut locked.key_id);
+        listed
+            .chain(closed)
+            .chain(used)
+            .chain(learnt)
+            .chain(locked)
+            .filter(|key| **key == old)
+            .for_each(|key| *key = new);
     }
 
     /// Ends the ties and forgets the proofs of a key that moves to another computer, because its ID may come back with a different

@@ -12,9 +12,9 @@ use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::tally::DAY_MS;
 
+use super::Computer;
 use super::devices::TrustLevel;
-use super::usage::Installation;
-use super::{Computer, MachineAccess};
+use super::devices::installations::Installation;
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::{KeyRecord, is_in_use};
 
@@ -41,13 +41,13 @@ impl Computer {
         } else if self.closed_keys.contains(&key) {
             Some(Doubt::Closed)
         } else {
-            self.usage.locked(key).map(|_| Doubt::Locked)
+            self.locked(key).map(|_| Doubt::Locked)
         }
     }
 
     /// The installations that have sent the secret of `key`, and are not rejected.
     pub fn senders(&self, key: KeyId) -> impl Iterator<Item = &Installation> {
-        let installations = self.usage.installations.iter();
+        let installations = self.installations.iter();
         installations.filter(move |installation| {
             self.has_proved(installation.device, key) && !self.is_rejected(installation.device)
         })
@@ -57,17 +57,14 @@ impl Computer {
     /// Approval rules depend on this time, so it ignores what one person can cause: an importer's report of a new disk,
     /// and an officer's rejection of a device.
     pub(crate) fn disk_since(&self, key: &KeyRecord) -> Timestamp {
-        let senders = self
-            .usage
-            .installations
-            .iter()
-            .filter(|installation| self.has_proved(installation.device, key.id));
+        let senders =
+            self.installations.iter().filter(|installation| self.has_proved(installation.device, key.id));
         senders.map(|sender| sender.began_at.unwrap_or_default()).min().unwrap_or_default()
     }
 
     /// Whether a person had seen the secret of `key` before `device` sent it.
     pub(crate) fn sent_after_reveal(&self, device: Option<DeviceId>, key: KeyId) -> bool {
-        self.usage.of(device).is_some_and(|installation| installation.learnt.contains(&key))
+        self.installation(device).is_some_and(|installation| installation.learnt.contains(&key))
     }
 
     /// Whether `device` may confirm or retire `key`. Not even a trusted device may retire the key of another computer
@@ -92,16 +89,18 @@ impl Computer {
 
     /// Whether a secret from `device` wins against an imported secret with the same key ID. A computer certificate
     /// alone is not enough.
+    ///
+    /// An accepted or verified device wins. But if the newest of the computer's `keys` was imported with a wrong
+    /// secret, no device can become verified. So it is enough to have proved any imported key that is active, and
+    /// therefore was never revealed.
     pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
-        let has_certificate = self.usage.of(device).is_some_and(|installation| installation.has_certificate);
-        if has_certificate && !self.is_trusted(device) {
-            return self.has_proved_import(device, keys);
-        }
-        self.row.outranks_imports(device, keys)
+        let has_certificate =
+            self.installation(device).is_some_and(|installation| installation.has_certificate);
+        self.is_trusted(device)
+            || (self.trust_level(device) == TrustLevel::Proved && !has_certificate)
+            || self.has_proved_import(device, keys)
     }
-}
 
-impl MachineAccess {
     /// Those of `keys` that should open a volume of the computer now.
     pub fn current_keys<'k>(&self, keys: &'k [MachineKeyState]) -> impl Iterator<Item = &'k MachineKeyState> {
         let closed = BTreeSet::from_iter(self.closed_keys.iter().copied());
@@ -118,16 +117,6 @@ impl MachineAccess {
     pub fn rests_on_imports(&self, key: &KeyRecord) -> bool {
         let mut devices = self.devices.iter().filter(|device| device.standing != TrustLevel::Rejected);
         self.is_only_imported(key) && !devices.any(|device| device.proved.contains(&key.id))
-    }
-
-    /// Whether a secret from `device` wins against an imported secret with the same key ID.
-    ///
-    /// An accepted or verified device wins. But if the newest of the computer's `keys` was imported with a wrong
-    /// secret, no device can become verified. So it is enough to have proved any imported key that is active, and
-    /// therefore was never revealed.
-    pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
-        matches!(self.trust_level(device), TrustLevel::Accepted | TrustLevel::Proved)
-            || self.has_proved_import(device, keys)
     }
 
     /// Whether `device` has sent an imported secret that was never revealed.

@@ -6,7 +6,7 @@ use strongroom_values::sealed::Fingerprint;
 
 use crate::computers::edit::edit_id;
 use crate::computers::lookup;
-use crate::computers::row::MachineAccess;
+use crate::computers::row::Computer;
 use crate::context::Context;
 use crate::keys::sources::SecretRecord;
 use crate::keys::{self, KeyRecord};
@@ -59,7 +59,7 @@ pub(crate) fn update_shared_marks(
 /// Unmarks the shared keys that are no longer in use on this computer, and returns their fingerprints.
 pub(crate) fn unmark_unused_shared_keys(
     context: &Context<'_>,
-    access: &mut MachineAccess,
+    access: &mut Computer,
 ) -> Result<Vec<Fingerprint>, StateError> {
     let mut unshared = Vec::new();
     access.shared.drain(..access.shared.len().saturating_sub(SHARED_KEYS_MAX));

@@ -11,7 +11,7 @@ use crate::callers::reason::EndCause;
 use crate::computers::edit::AccessEdit;
 use crate::computers::need::opened_by;
 use crate::computers::reported::StateAt;
-use crate::computers::row::{Computer, MachineAccess};
+use crate::computers::row::Computer;
 use crate::computers::{ComputerEvent, basics, lookup};
 use crate::context::{ApplyError, Context};
 use crate::import_log::ImportLog;
@@ -47,7 +47,7 @@ pub(crate) fn retire(
 /// Ends the computer's retirement, if there is one. With `was_mistake`, its users are listed again, without their ties.
 pub(crate) fn end_retirement(context: &mut Context<'_>, edit: &mut AccessEdit, was_mistake: bool) {
     if edit.access.life.retirement().is_some() && !edit.access.is_rejected(edit.device) {
-        let Computer { row: MachineAccess { life, assignments, .. }, .. } = &mut edit.access;
+        let Computer { life, assignments, .. } = &mut edit.access;
         life.purge_request = None;
         for retirement in life.retirements.iter_mut().filter(|retirement| retirement.until.is_none()) {
             retirement.until = Some(context.at);

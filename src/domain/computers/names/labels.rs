@@ -11,7 +11,7 @@ use strongroom_values::secrets::check_is_none;
 use strongroom_values::typed::is_same_in_lower_case;
 use strongroom_values::words::TpmState;
 
-use crate::computers::row::{Computer, MachineAccess};
+use crate::computers::row::Computer;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
 
@@ -72,13 +72,6 @@ impl MachineLabel {
     }
 }
 
-impl MachineAccess {
-    /// The name of the TPM's state, if a device has reported it.
-    pub fn known_tpm(&self) -> Option<&'static str> {
-        (self.tpm != TpmState::Unknown).then(|| self.tpm.as_str())
-    }
-}
-
 /// The OU `path` as it is stored. If the path is too long or not valid, this is the nearest parent OU that can be
 /// stored.
 pub fn usable_unit(path: &str) -> &str {
@@ -104,13 +97,24 @@ pub(crate) fn is_same(one: &MachineId, other: &MachineId) -> bool {
 }
 
 impl Computer {
+    /// The name of the TPM's state, if a device has reported it.
+    pub fn known_tpm(&self) -> Option<&'static str> {
+        (self.tpm != TpmState::Unknown).then(|| self.tpm.as_str())
+    }
+
     /// Whether a `label` from `device` would change anything.
     pub fn is_new_label(&self, device: Option<DeviceId>, label: &MachineLabel) -> bool {
         let stated =
-            self.usage.of(device).filter(|_| device.is_some()).map(|installation| &installation.serial);
+            self.installation(device).filter(|_| device.is_some()).map(|installation| &installation.serial);
         let is_known_id =
             self.former_ids.iter().chain([&self.machine]).any(|id| id.has_host_of(&label.machine));
-        self.row.is_new_label(device, label)
+        let is_new_serial = label.serial.as_ref().is_some_and(|serial| self.accepts_serial(device, serial));
+        let is_first_call = device.is_some_and(|id| self.device(id).is_none());
+        is_first_call
+            || is_new_serial
+            || self.accepts_name(device, &label.name)
+            || self.accepts_tpm(device, label.tpm)
+            || (!label.unit.is_empty() && label.unit != self.unit)
             || (device.is_none() && !is_known_id && self.is_called(label.machine.as_str()))
             || (label.serial.is_some() && stated.is_some_and(|stated| *stated != label.serial))
     }
@@ -123,34 +127,21 @@ impl Computer {
         is_import: bool,
     ) -> bool {
         if device.is_some() {
-            self.usage.entry(device).serial = Some(serial.clone());
+            self.installation_mut(device).serial = Some(serial.clone());
         }
         let is_new = self.serial.as_ref().is_none_or(|stored| !is_same(stored, serial));
         if is_import {
             // An inventory may list the serial number of a replaced mainboard for a long time. So once a device has
             // changed the number, imports are ignored until one of them has the new number.
-            self.usage.listed_serial.take_if(|_| !is_new);
-            return is_new && self.usage.listed_serial.is_none();
+            self.listed_serial.take_if(|_| !is_new);
+            return is_new && self.listed_serial.is_none();
         }
         let is_second = self.second_computers().any(|second| second.device == device);
         let replaces = is_new && self.is_authoritative(device) && !is_second;
-        if replaces && self.usage.listed_serial.is_none() {
-            self.usage.listed_serial = self.serial.clone();
+        if replaces && self.listed_serial.is_none() {
+            self.listed_serial = self.serial.clone();
         }
         replaces
-    }
-}
-
-impl MachineAccess {
-    /// Whether a `label` from `device` would change anything.
-    pub fn is_new_label(&self, device: Option<DeviceId>, label: &MachineLabel) -> bool {
-        let is_new_serial = label.serial.as_ref().is_some_and(|serial| self.accepts_serial(device, serial));
-        let is_first_call = device.is_some_and(|id| self.device(id).is_none());
-        is_first_call
-            || is_new_serial
-            || self.accepts_name(device, &label.name)
-            || self.accepts_tpm(device, label.tpm)
-            || (!label.unit.is_empty() && label.unit != self.unit)
     }
 
     /// Whether `tpm` from `device` replaces the stored state.

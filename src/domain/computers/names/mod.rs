@@ -32,7 +32,7 @@ use strongroom_values::order::Order as _;
 use strongroom_values::typed::{is_same_in_lower_case, lower};
 
 use self::labels::has;
-use super::{MachineAccess, MachineRecord, lookup};
+use super::{Computer, MachineRecord, lookup};
 use crate::callers::{Operation, allows};
 use crate::policy::{self, Domains};
 use crate::state::rows::row;
@@ -43,7 +43,7 @@ pub const CALLED_MAX: usize = 64;
 /// The length to which Windows cuts a name where it needs a NetBIOS name.
 const NETBIOS_LETTERS: usize = 15;
 
-impl MachineAccess {
+impl Computer {
     /// Every name that the computer has or had, and its serial number.
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use strongroom_values::ids::{MachineId, real_domain};
 
 use crate::computers::inventory::InventoryRecord;
 use crate::computers::lookup;
-use crate::computers::row::MachineAccess;
+use crate::computers::row::Computer;
 use crate::policy::patterns::{PatternTargets, folded, forms, units};
 use crate::state::{Rows, StateError};
 
@@ -23,7 +23,7 @@ impl PatternTargets {
     pub(crate) fn without_reports(
         machine: &MachineId,
         imported: Option<&InventoryRecord>,
-        access: Option<&MachineAccess>,
+        access: Option<&Computer>,
     ) -> Self {
         let (host, id_domain) = machine.parts();
         let mut machine_names = vec![folded(machine.as_str()), folded(host)];

@@ -3,10 +3,10 @@
 
 use strongroom_values::ids::{Role, Timestamp, UserName};
 
+use super::FormerUser;
 use crate::callers::reason::EndCause;
 use crate::computers::lookup::access_of;
 use crate::computers::row::Computer;
-use crate::computers::usage::FormerUser;
 use crate::context::Context;
 use crate::keys::KeyRecord;
 use crate::keys::past::{FORMER_MACHINES_MAX, KEPT_PATTERNS_MAX, KeyPast};
@@ -88,7 +88,7 @@ pub(crate) fn keep_user(
     demands: &ApprovalPatterns<'_>,
     (user, end): (&UserName, (Timestamp, EndCause)),
 ) -> Result<(), StateError> {
-    let former = &mut computer.usage.former_users;
+    let former = &mut computer.former_users;
     for pattern in demands.on_user(context.state, user)? {
         former
             .retain(|entry| demands.has(&entry.pattern) && (entry.pattern != pattern || entry.end.0 > end.0));

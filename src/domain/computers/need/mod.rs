@@ -20,9 +20,9 @@ mod targets;
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, Role, Timestamp};
 
-use super::usage::WaitingTime;
 use super::{Computer, MachineRecord, lookup};
 use crate::approvals;
 use crate::callers::reason::EndCause;
@@ -131,7 +131,7 @@ impl<'a> ApprovalPatterns<'a> {
         key: &KeyRecord,
     ) -> Result<BTreeSet<String>, StateError> {
         let mut found = self.matching(&PatternTargets::read_with(rows, self.policy, computer, None)?);
-        if let Some((time, patterns)) = &computer.usage.imported_needs
+        if let Some((time, patterns)) = &computer.imported_needs
             && KeyPast::of(rows, key.id)?.is_imported_in(key, *time)
         {
             found.extend(self.still(patterns));
@@ -151,7 +151,7 @@ impl<'a> ApprovalPatterns<'a> {
         for user in BTreeSet::from_iter(users.flat_map(Assignment::names)) {
             found.extend(self.on_user(rows, user)?);
         }
-        let former = computer.usage.former_users.iter().filter(|user| counts(user.end));
+        let former = computer.former_users.iter().filter(|user| counts(user.end));
         found.extend(self.still(former.map(|user| &user.pattern)));
         Ok(found)
     }
@@ -163,4 +163,30 @@ impl KeyPast {
         let at = self.joined.as_ref().map_or(key.escrowed_at, |joined| joined.at);
         key.escrowed_by.role == Role::Importer && (time.since..=time.until).contains(&at)
     }
+}
+
+/// The period in which one or more imports await approval.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WaitingTime {
+    /// When the first of these imports began.
+    pub since: Timestamp,
+    /// When the last request for approval expires.
+    pub until: Timestamp,
+}
+
+impl WaitingTime {
+    pub(crate) fn with(self, other: Self) -> Self {
+        Self { since: self.since.min(other.since), until: self.until.max(other.until) }
+    }
+}
+
+/// An approval pattern that matched a user whom the computer has since forgotten.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FormerUser {
+    /// The pattern.
+    pub pattern: String,
+    /// The end of that user's assignment.
+    pub end: (Timestamp, EndCause),
 }

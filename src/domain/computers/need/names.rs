@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use strongroom_values::ids::{MachineId, Timestamp};
 use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 
+use super::WaitingTime;
 use crate::computers::edit::AccessEdit;
 use crate::computers::inventory::InventoryRecord;
 use crate::computers::lookup;
-use crate::computers::row::{Computer, MachineAccess};
-use crate::computers::usage::WaitingTime;
+use crate::computers::row::Computer;
 use crate::context::Context;
 use crate::import_log::limit::may_change;
 use crate::import_log::{began_at, is_importer};
@@ -72,7 +72,7 @@ pub(crate) fn may_name<const N: usize>(
     // computer from a group.
     if !found.is_empty() && lookup::machine(context.state, &computer.machine)?.is_some() {
         let now = waiting_time(context)?;
-        let (time, kept) = computer.usage.imported_needs.get_or_insert_with(|| (now, Vec::new()));
+        let (time, kept) = computer.imported_needs.get_or_insert_with(|| (now, Vec::new()));
         *time = time.with(now);
         demands.keep(kept, found);
     }
@@ -119,7 +119,7 @@ pub(crate) fn new_needs(
 /// help desk that is limited to that group loses access to it.
 pub(crate) fn may_regroup(
     context: &mut Context<'_>,
-    access: &MachineAccess,
+    access: &Computer,
     (unit, described): (&str, Option<&InventoryRecord>),
 ) -> Result<bool, StateError> {
     if !approvals::is_on(context.state)? {

@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 use strongroom_values::ids::{DeviceId, RequestId, Timestamp, UserName};
 
 use super::reported::contact::is_contact_due;
-use super::{MachineAccess, MachineRecord};
+use super::{Computer, MachineRecord};
 use crate::people::UserNames;
 use crate::ties::assignments::Assignment;
 
-impl MachineAccess {
+impl Computer {
     /// Whether the person with these `names` is a user of the computer, with or without a tie.
     pub fn has_user(&self, names: &UserNames) -> bool {
         self.current().any(|own| names.have(own) && !own.sid.as_ref().is_some_and(|sid| names.lack_sid(sid)))
@@ -73,9 +73,9 @@ impl MachineAccess {
 impl MachineRecord {
     /// Every name by which the computer's users are found: first the names that only its stored `access` row has, and
     /// then those in this record.
-    pub fn user_names(&self, access: Option<&MachineAccess>) -> Vec<UserName> {
+    pub fn user_names(&self, access: Option<&Computer>) -> Vec<UserName> {
         let mut seen = BTreeSet::from_iter(self.users.iter().map(UserName::folded));
-        let others = access.into_iter().flat_map(MachineAccess::current).flat_map(Assignment::names);
+        let others = access.into_iter().flat_map(Computer::current).flat_map(Assignment::names);
         others.filter(|user| seen.insert(user.folded())).chain(&self.users).cloned().collect()
     }
 }

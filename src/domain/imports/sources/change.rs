@@ -7,7 +7,7 @@ use super::{SourceLink, is_withheld};
 use crate::computers::devices::enrolled::has_no_device;
 use crate::computers::names::NamedMachine;
 use crate::computers::row::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
-use crate::computers::{self, MachineAccess, source_ids_of, stated_ids_of};
+use crate::computers::{self, Computer, source_ids_of, stated_ids_of};
 use crate::keys::past::KeyPast;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources};
@@ -103,7 +103,7 @@ impl SourceLink {
         let takes_id =
             is_known && former < FORMER_IDS_MAX && source_ids_of(rows, &id)?.len() < SOURCE_IDS_MAX;
         let Some(holder) = holder else { return Ok(takes_id.then_some(LinkChange::Id(None))) };
-        let access = computers::access(rows, &holder)?.unwrap_or_else(|| MachineAccess::none(holder.clone()));
+        let access = computers::access(rows, &holder)?.unwrap_or_else(|| Computer::none(holder.clone()));
         let has_id = access.former_ids.iter().any(|former| former.has_host_of(&self.source));
         let is_only_imported = holder != id && access.life.loss.is_none() && has_no_device(rows, &holder)?;
         let is_only_id =

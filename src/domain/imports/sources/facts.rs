@@ -19,7 +19,7 @@ impl DeviceFact {
     pub(crate) fn is_news(&self, rows: &dyn Rows, import: RequestId) -> Result<bool, StateError> {
         let (Self(machine, listing), computer) = (self, Computer::read(rows, &self.0)?);
         Ok(rows.shared::<MachineRecord>(&machine.row_key())?.is_some()
-            && computer.listings_with(rows, Stated::by(import, listing.clone()))? != computer.usage.listings)
+            && computer.listings_with(rows, Stated::by(import, listing.clone()))? != computer.listings)
     }
 }
 

@@ -10,11 +10,9 @@ use super::listings::Listings;
 use super::{LinkChange, RowDetails, SourceLink, is_withheld};
 use crate::computers::listings::{DeviceFact, Link, Listing};
 use crate::computers::names::NamedMachine;
-use crate::computers::usage::Usage;
-use crate::computers::{self, MachineAccess};
+use crate::computers::{self, Computer};
 use crate::import_log::undos::undone_among;
 use crate::keys::sources::KeySources;
-use crate::state::keyed::{Keyed, KeyedRow as _};
 use crate::state::{Rows, StateError};
 
 /// What an import does with the row of a [`SourceLink`].
@@ -44,8 +42,7 @@ pub struct LinkPlan {
 
 /// The stored rows of a computer that the row may belong to. They are empty if the computer is new.
 pub(super) struct Candidate {
-    access: Arc<MachineAccess>,
-    usage: Arc<Keyed<Usage>>,
+    access: Arc<Computer>,
     /// Of the imports that have listed Entra devices for the computer, those that were undone.
     undone: BTreeSet<RequestId>,
 }
@@ -148,7 +145,7 @@ impl SourceLink {
 
     /// Whether `computer` has another ID of the same kind of source.
     fn has_other_device(&self, computer: &Candidate) -> bool {
-        let mut ids = computer.access.former_ids.iter().chain(computer.usage.source_imports.keys());
+        let mut ids = computer.access.former_ids.iter().chain(computer.access.source_imports.keys());
         ids.any(|id| {
             id.is_source_id()
                 && id.is_source_number() == self.source.is_source_number()
@@ -206,14 +203,9 @@ impl SourceLink {
 
 impl Candidate {
     pub fn read(rows: &dyn Rows, id: MachineId) -> Result<Self, StateError> {
-        let usage = Usage::shared(rows, &id.row_key())?;
-        let usage = usage.unwrap_or_else(|| Keyed { key: id.row_key(), row: Usage::none(id.clone()) }.into());
-        let undone = undone_among(rows, usage.listings.iter().flat_map(|listing| &listing.imports))?;
-        Ok(Self {
-            access: computers::shared_access(rows, &id)?.unwrap_or_else(|| MachineAccess::none(id).into()),
-            usage,
-            undone,
-        })
+        let access = computers::shared_access(rows, &id)?.unwrap_or_else(|| Computer::none(id).into());
+        let undone = undone_among(rows, access.listings.iter().flat_map(|listing| &listing.imports))?;
+        Ok(Self { access, undone })
     }
 
     fn id(&self) -> &MachineId {
@@ -221,12 +213,12 @@ impl Candidate {
     }
 
     pub fn listings(&self) -> Listings<'_> {
-        Listings::of(&self.usage.listings, &self.undone)
+        Listings::of(&self.access.listings, &self.undone)
     }
 
     /// Whether an earlier import has named Entra's owner of the device in `row`, which is part of `import`.
     fn has_owner_of(&self, rows: &dyn Rows, row: &Listing, import: RequestId) -> Result<bool, StateError> {
-        self.usage
+        self.access
             .listings
             .iter()
             .try_fold(false, |has_owner, listing| Ok(has_owner || listing.names_owner_of(rows, row, import)?))

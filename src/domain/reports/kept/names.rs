@@ -4,7 +4,7 @@
 use strongroom_values::ids::MachineId;
 
 use super::needle::fold;
-use crate::computers::{self, MachineAccess};
+use crate::computers::{self, Computer};
 use crate::reports::bundle::Bundle;
 use crate::state::{Rows, StateError};
 
@@ -26,7 +26,7 @@ pub(crate) fn search_lines(bundle: &Bundle) -> [Vec<u8>; 2] {
     [line(names(&machine.id, access.as_ref())), line(users)]
 }
 
-fn names<'a>(id: &'a MachineId, access: Option<&'a MachineAccess>) -> Vec<&'a str> {
+fn names<'a>(id: &'a MachineId, access: Option<&'a Computer>) -> Vec<&'a str> {
     let mut names = vec![id.as_str()];
     if let Some(access) = access {
         names.extend(access.serial.as_ref().map(MachineId::as_str));

@@ -62,7 +62,7 @@ pub(super) fn resume(
     else {
         return Ok(false);
     };
-    let (mut assignments, mut has_changed) = (access_of(context, &key.machine)?.row.assignments, false);
+    let (mut assignments, mut has_changed) = (access_of(context, &key.machine)?.assignments, false);
     for tie in assignments.current_mut().filter(|own| own.user == *user).flat_map(|own| &mut own.ties) {
         if tie.confirmed_at <= suspension.at && ties.contains(&tie.key) {
             (tie.confirmed_at, has_changed) = (context.at.max(Timestamp(suspension.at.0 + 1)), true);

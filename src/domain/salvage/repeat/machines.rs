@@ -128,7 +128,7 @@ pub(super) fn mark_lost(context: &mut Context<'_>, name: &MachineId, loss: &Loss
     let lost_at = loss.at.min(context.at);
     let last_report = loss.last_report.map(|(at, was_encrypted)| (at.min(lost_at), was_encrypted));
     let clamped = Loss { at: lost_at, reason: loss.reason.clone(), last_report };
-    if Computer::read(context.state, &machine.id)?.row.life.loss.is_none() {
+    if Computer::read(context.state, &machine.id)?.life.loss.is_none() {
         edit(context, &machine, |access| access.life.loss = Some(clamped))?;
         let (reason, was_encrypted) =
             (loss.reason.clone(), last_report.map(|(_, was_encrypted)| was_encrypted));

@@ -180,7 +180,7 @@ pub(super) fn forget(context: &mut Context<'_>, name: &UserName, at: Timestamp) 
     let (rows, mut machines) = (machines_of(context, &names, REFILED_PER_ENTRY_MAX)?, Vec::new());
     for row in &rows {
         let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
-        let access = Computer::read(context.state, &machine.id)?.row;
+        let access = Computer::read(context.state, &machine.id)?;
         if access.current().all(|assignment| !assignment.is_called(&names) || assignment.first <= at) {
             machines.push(machine.id);
         }

@@ -25,7 +25,7 @@
 //! | `batch … [times=]` | puts an escrow into the next batch, or several that are the same; as `escrow` |
 //! | `escrow-many [by=]` | escrows the batch in one entry |
 //! | `import-keys [domain=] [made=SECONDS] [by=]` | the same, as out of a system that says in which domain the machines are, and when the keys were made |
-//! | `review [machine=] [into=] [keys=HEX/…] [by=]` | brings a machine to how it is kept now, its keys sealed anew; without one, says that all are |
+//! | `review [machine=] [by=]` | brings a machine to how it is kept now; without one, says that all are |
 //! | `confirm key=HEX machine= [by=]` | confirms a key; by default as an importer |
 //! | `standing machine=` | shows what a machine is told when it asks |
 //! | `put machine=ID/… [told=SECONDS] [c=CONVERSION] [protection=] [method=] [protectors=…] [keys=HEX/…] [reasons=CODE/…] [percent=] [d=CONVERSION] [user=] [enforcement=] [error=CODE] [model=] [label=] [seen=SECONDS] [by=]` | reports compliance; `C:` by default is as it should be |
@@ -49,7 +49,9 @@
 //! last answer is shown. `by=role/name` is who asks, `by=cluster:role/name` one of
 //! another cluster. `HEX` is repeated until an id is full.
 
+mod actions;
 mod alone;
+mod answers;
 mod backup;
 mod compliance;
 mod enrolment;
@@ -71,6 +73,8 @@ use strongroom_values::refusal::Refusal;
 use strongroom_values::sealed::{Fingerprint, Sealed};
 use uuid::Uuid;
 
+use self::actions::*;
+use self::answers::*;
 use crate::backups::recover::RecoverCluster;
 use crate::callers::source::{Credential, RecordedSource, Source};
 use crate::cluster::NodeRecord;
@@ -82,7 +86,6 @@ use crate::escrow::{Escrow, Escrowed};
 use crate::filing::rotation::ConfirmKey;
 use crate::imports::key_rows::{EscrowAnswer, ImportedKey};
 use crate::keys::{self, KeyringRecord};
-use crate::naming::review::ReviewedMachine;
 use crate::policy::commands::SetPolicy;
 use crate::reveals::Reveal;
 use crate::reveals::approver::DecideApproval;
@@ -214,10 +217,7 @@ impl goldenscript::Runner for Script {
                 });
                 self.apply(&mut args, "importer/imp", |_| Ok(Action::ImportKeys(plain(keys))))?
             }
-            "review" => {
-                let state = self.state.clone();
-                self.apply(&mut args, "node/1", |args| review(args, &state))?
-            }
+            "review" => self.apply(&mut args, "node/1", review)?,
             "find" => self.find(&mut args)?,
             "level" => self.apply(&mut args, "node/1", raise)?,
             "init" => self.apply(&mut args, "node/1", initialize)?,
@@ -385,302 +385,9 @@ impl Script {
     }
 }
 
-fn initialize(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::Initialize(Initialize {
-        cluster: ClusterId(id(args, "cluster")?.unwrap_or(Uuid::from_u128(0xc))),
-        name: "acme".parse()?,
-        offline_recipient: "age1offline".to_owned(),
-        node: node(args, 1)?,
-        keyring: keyring(args, 1)?,
-        limits_reveals: false,
-        is_trial: false,
-    }))
-}
-
-fn escrow(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
-    let given = id(args, "key")?;
-    let key_version = optional(args, "sealed")?.unwrap_or(1);
-    let sealed = |length: usize| Sealed { key_version, nonce: [7; 12], ciphertext: vec![7; length] };
-    let mut fingerprint = [0; 32];
-    let half = id(args, "fp")?.unwrap_or(Uuid::from_u128(0xf));
-    fingerprint[..16].copy_from_slice(half.as_bytes());
-    Ok(Action::Escrow(Escrow {
-        key_id: match optional::<bool>(args, "made-up")? {
-            Some(true) => {
-                KeyId(uuid::Builder::from_custom_bytes(Uuid::from_u128(drawn).into_bytes()).into_uuid())
-            }
-            _ => KeyId(given.unwrap_or(Uuid::from_u128(drawn))),
-        },
-        key_id_given: given.is_some(),
-        machine: required(args, "machine")?,
-        volume: optional(args, "volume")?.map_or_else(|| "C:".parse(), Ok)?,
-        kind: optional(args, "kind")?.map_or_else(|| "bitlocker-password".parse(), Ok)?,
-        sealed: sealed(optional(args, "size")?.unwrap_or(20)),
-        sealed_package: optional(args, "package")?.map(sealed),
-        fingerprint: Fingerprint(fingerprint),
-        user: optional(args, "user")?,
-    }))
-}
-
-fn pending(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
-    match escrow(args, drawn)? {
-        Action::Escrow(escrow) => Ok(Action::EscrowPending(escrow)),
-        other => Ok(other),
-    }
-}
-
-fn confirm(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::ConfirmKey(ConfirmKey {
-        machine: required(args, "machine")?,
-        key_id: KeyId(id(args, "key")?.ok_or("key= is missing")?),
-    }))
-}
-
-fn reveal(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::Reveal(Reveal {
-        key_id: KeyId(id(args, "key")?.ok_or("key= is missing")?),
-        user: optional(args, "user")?,
-        reason: args.take_key("reason").unwrap_or("lost PIN").to_owned(),
-    }))
-}
-
-fn admit(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    let node_id = required(args, "node")?;
-    Ok(Action::AdmitNode(AdmitNode { node: node(args, node_id)?, keyring: keyring(args, 2)? }))
-}
-
-fn raise(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::RaiseFeatureLevel(FeatureLevel(required(args, "level")?)))
-}
-
-fn recover_cluster(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::RecoverCluster(RecoverCluster {
-        revoked: Vec::new(),
-        cluster: ClusterId(id(args, "cluster")?.ok_or("cluster= is missing")?),
-        survivor: required(args, "survivor")?,
-        keyring: keyring(args, 2)?,
-    }))
-}
-
-fn remove(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::RemoveNode(RemoveNode {
-        node: required(args, "node")?,
-        keyring: keyring(args, 2)?,
-        journal_missing_since: None,
-    }))
-}
-
-fn set_policy(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::SetPolicy(SetPolicy {
-        policy: args.take_key("policy").unwrap_or("{}").to_owned(),
-        replaces: optional(args, "replaces")?.unwrap_or(0),
-    }))
-}
-
-fn reconcile(args: &mut ArgumentConsumer<'_>, drawn: u128, policy_version: u64) -> Outcome<Action> {
-    let seconds: u64 = optional(args, "shown")?.unwrap_or(1);
-    Ok(Action::Reconcile(JournalEntry {
-        place: JournalPlace {
-            journal: id(args, "journal")?.unwrap_or(Uuid::from_u128(0x10)),
-            sequence: optional(args, "sequence")?.unwrap_or(1),
-        },
-        previous: [0; 32],
-        what: JournalEvent::Reveal(DegradedReveal {
-            request: RequestId(id(args, "of")?.unwrap_or(Uuid::from_u128(drawn << 32))),
-            at: Timestamp(BEGINNING_MS + 1_000 * seconds),
-            by: identity(args.take_key("asked-by").unwrap_or("helpdesk-advanced/desk2"))?,
-            source: RecordedSource { node: 3, address: "192.0.2.9".to_owned() },
-            key_id: KeyId(id(args, "key")?.ok_or("key= is missing")?),
-            machine: optional(args, "machine")?,
-            user: optional(args, "user")?,
-            reason: args.take_key("reason").unwrap_or("lost PIN").to_owned(),
-            denied: args.take_key("denied").map(|why| Refusal::Denied(why.to_owned())),
-            approval: id(args, "approval")?.map(RequestId),
-            knowledge: Knowledge {
-                position: LogPosition { term: 1, index: 2 },
-                quorum_age_ms: Some(5_000),
-                policy_version,
-            },
-        }),
-    }))
-}
-
-fn decide(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::DecideApproval(DecideApproval::new(
-        RequestId(id(args, "approval")?.ok_or("approval= is missing")?),
-        optional(args, "granted")?.unwrap_or(true),
-    )))
-}
-
-fn rotate(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::RotateKeyring(keyring(args, 2)?))
-}
-
-fn drop_keys(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
-    Ok(Action::DropDataKeys(keyring(args, 3)?))
-}
-
-/// Keys as the state has them, but for what they are sealed as.
-fn reseal(args: &mut ArgumentConsumer<'_>, state: &Memory) -> Outcome<Action> {
-    let key_version = required(args, "version")?;
-    let was: Option<u32> = optional(args, "was")?;
-    let size: Option<usize> = optional(args, "size")?;
-    let keys = resealed(args, state, key_version, was, size)?;
-    Ok(Action::Reseal(Reseal {
-        key_version,
-        after: id(args, "after")?.map(KeyId),
-        to_do: optional(args, "todo")?.unwrap_or(0),
-        rows: optional(args, "rows")?.unwrap_or(2),
-        keys,
-    }))
-}
-
-fn resealed(
-    args: &mut ArgumentConsumer<'_>,
-    state: &Memory,
-    key_version: u32,
-    was: Option<u32>,
-    size: Option<usize>,
-) -> Outcome<Vec<ResealedKey>> {
-    let anew = |sealed: &Sealed| Sealed {
-        key_version,
-        nonce: [8; 12],
-        ciphertext: vec![8; size.unwrap_or(sealed.ciphertext.len())],
-    };
-    let mut keys = Vec::new();
-    for digits in args.take_key("keys").unwrap_or_default().split('/').filter(|digits| !digits.is_empty()) {
-        let key_id = KeyId(full(digits)?);
-        let mut key = keys::key(state, key_id)?.ok_or("no such key")?;
-        if let Some(was) = was {
-            key.sealed.key_version = was;
-        }
-        let (sealed, sealed_package) = (anew(&key.sealed), key.sealed_package.as_ref().map(anew));
-        keys.push(ResealedKey { key_id, was: sealed_digest(&key), sealed, sealed_package });
-    }
-    Ok(keys)
-}
-
-fn review(args: &mut ArgumentConsumer<'_>, state: &Memory) -> Outcome<Action> {
-    let keys = resealed(args, state, 1, None, None)?;
-    let Some(machine) = optional(args, "machine")? else { return Ok(Action::Review(Vec::new())) };
-    Ok(Action::Review(vec![ReviewedMachine { machine, into: optional(args, "into")?, keys }]))
-}
-
-fn node(args: &mut ArgumentConsumer<'_>, node: u64) -> Outcome<NodeRecord> {
-    Ok(NodeRecord {
-        id: node,
-        peer_address: args.take_key("peer").unwrap_or("192.0.2.1:7421").to_owned(),
-        api_address: "192.0.2.1:7420".to_owned(),
-        zone: "north".to_owned(),
-        storage: id(args, "storage")?.unwrap_or(Uuid::from_u128(u128::from(node))),
-        recipient: "age1node".to_owned(),
-        admitted_at: Timestamp(0),
-    })
-}
-
-fn keyring(args: &mut ArgumentConsumer<'_>, generation: u64) -> Outcome<KeyringRecord> {
-    let generation = optional(args, "generation")?.unwrap_or(generation);
-    let current_key_version = optional(args, "version")?.unwrap_or(1);
-    Ok(KeyringRecord { generation, current_key_version, age_file: generation.to_be_bytes().to_vec() })
-}
-
-fn describe(reply: &Reply) -> String {
-    match reply {
-        Reply::Done => "done".to_owned(),
-        Reply::Escrowed(kept) => escrowed(kept),
-        Reply::EscrowedMany(answers) => {
-            let mut lines: Vec<String> = answers.iter().map(answered).collect();
-            // Of many that are the same, one is enough to read.
-            lines.dedup();
-            lines.join("\n")
-        }
-        Reply::Salvaged(outcomes) => salvage::describe(outcomes),
-
-        Reply::PeopleImported(_) | Reply::Unfinished => format!("{reply:?}"),
-        Reply::FeatureLevel(level) => format!("feature level {level}"),
-        Reply::PolicySet { version } => format!("policy version {version}"),
-        Reply::ApprovalAsked(asked) => {
-            format!("needs approval {} until {}", asked.approval, asked.expires_at)
-        }
-        Reply::ComplianceNoted(outcomes) => compliance::describe(outcomes),
-        Reply::MachinesImported(outcomes) => compliance::describe_import(outcomes),
-        Reply::ExemptionRequested { exemption } => format!("exemption {exemption} requested"),
-        Reply::ExemptionDecided => "exemption decided".to_owned(),
-        Reply::CompliancePolicySet { version } => format!("compliance policy version {version}"),
-        Reply::ApprovalDecided => "decided".to_owned(),
-        Reply::Reconciled { audit_sequence } => format!("reconciled audit={}", or_none(*audit_sequence)),
-        Reply::KeyringRotated { key_version } => format!("rotated to data key {key_version}"),
-        Reply::Resealed(pass) => format!(
-            "resealed={} left={} remaining={} after={}{}",
-            pass.resealed,
-            pass.left,
-            pass.remaining(),
-            or_none(pass.after),
-            if pass.done { " done" } else { "" }
-        ),
-        Reply::OldDataKey { current } => old_data_key(*current),
-        Reply::KeyConfirmed(confirmed) => format!(
-            "confirmed key={} {} replaced={} owed-since={}",
-            confirmed.key_id,
-            confirmed.state,
-            ids(&confirmed.replaced),
-            or_none(confirmed.rotation_owed_since)
-        ),
-        Reply::Refused(refusal) => refused(refusal),
-        Reply::Revealed(shown) => format!(
-            "revealed key={} audit={} at={} index={}",
-            shown.key_id, shown.audit_sequence, shown.at, shown.position.index
-        ),
-    }
-}
-
-/// The fields of an audit event that are not empty.
-fn details(fields: &Value) -> String {
-    let shown = fields.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-    let shown = shown.map(|(name, value)| match (value, value.as_u64()) {
-        (_, Some(at)) if at >= BEGINNING_MS => format!(" {name}={}", Timestamp(at)),
-        (Value::Object(_), _) => format!(" {name}={{{} }}", details(value)),
-        // A whole policy.
-        (Value::String(text), _) if text.len() > 300 => format!(" {name}={} bytes", text.len()),
-        _ => format!(" {name}={value}"),
-    });
-    shown.collect()
-}
-
 /// Seconds since the beginning.
 fn at(seconds: u64) -> Timestamp {
     Timestamp(BEGINNING_MS + 1_000 * seconds)
-}
-
-fn answered(answer: &EscrowAnswer) -> String {
-    match answer {
-        EscrowAnswer::Escrowed(kept) => escrowed(kept),
-        EscrowAnswer::Deferred | EscrowAnswer::Unfinished => format!("{answer:?}"),
-        EscrowAnswer::OldDataKey { current } => old_data_key(*current),
-        EscrowAnswer::Refused(refusal) => refused(refusal),
-    }
-}
-
-fn escrowed(kept: &Escrowed) -> String {
-    format!(
-        "escrowed key={} {} {} fp={} at={} index={}{}",
-        kept.key_id,
-        kept.machine,
-        kept.volume,
-        &kept.fingerprint.to_string()[..8],
-        kept.at,
-        kept.position.index,
-        if kept.already_escrowed { " already" } else { "" }
-    )
-}
-
-fn old_data_key(current: u32) -> String {
-    format!("sealed with an old data key, the current one is {current}")
-}
-
-fn refused(refusal: &Refusal) -> String {
-    let kind = format!("{refusal:?}");
-    format!("refused, {}: {refusal}", kind.split('(').next().unwrap())
 }
 
 fn identity(text: &str) -> Outcome<Identity> {

@@ -1,19 +1,18 @@
 //! Records as the lines of an export, and back.
 
-use crate::audit::Event as _;
-use crate::trail::AuditRecord;
 use serde_json::Value;
 use strongroom_trail::line::link;
 use strongroom_values::ids::{RequestId, Timestamp};
 
 use crate::approvals::Listed;
 use crate::approvals::request::UserChange;
+use crate::audit::Event as _;
 use crate::audit::line::{Details, parts_of};
 use crate::cluster::ClusterEvent;
 use crate::import_log::ImportEvent;
 use crate::reveals::RevealEvent;
-use crate::trail::AuditEvent;
 use crate::trail::tests::{chain, every_event, reveal};
+use crate::trail::{AuditEvent, AuditRecord};
 
 #[test]
 fn a_stamp_beyond_the_calendar_comes_back() {

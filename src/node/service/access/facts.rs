@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::callers::reason::{EndCause, Reason};
 use strongroom_domain::computers::devices::enrolled::devices_of;
-use strongroom_domain::computers::{self, Computer, MachineAccess, MachineRecord, UserMachine};
+use strongroom_domain::computers::{self, Computer, MachineRecord, UserMachine};
 use strongroom_domain::corrections::erase::{self, purge_asked_by};
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
@@ -90,7 +90,7 @@ pub(in crate::service) fn machine(
         serial: access.serial.clone().map(String::from).unwrap_or_default(),
         tpm: access.known_tpm().unwrap_or_default().to_owned(),
         needs_approval: access.life.loss.is_some()
-            || guarded.lists(rows, &policy, &access.row, oldest_key.unwrap_or(at))?,
+            || guarded.lists(rows, &policy, &access, oldest_key.unwrap_or(at))?,
         devices: devices(rows, &access)?,
         assignments: access.assignments.iter().map(|own| assignment(id, own)).collect(),
         keys: keys.iter().take(LISTED_MAX).map(key_facts).collect::<Result<_, _>>()?,
@@ -116,7 +116,7 @@ fn other_machines(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<String>, State
 /// `None` for a machine that is neither retired nor lost.
 pub(in crate::service) fn departure(
     rows: &dyn Rows,
-    access: &MachineAccess,
+    access: &Computer,
     policy: &Policy,
     at: Timestamp,
 ) -> Result<Option<Departure>, StateError> {
@@ -139,7 +139,7 @@ pub(in crate::service) fn departure(
     }))
 }
 
-fn devices(rows: &dyn Rows, access: &MachineAccess) -> Result<Vec<DeviceFacts>, StateError> {
+fn devices(rows: &dyn Rows, access: &Computer) -> Result<Vec<DeviceFacts>, StateError> {
     let mut devices = Vec::new();
     for silent in
         devices_of(rows, &access.machine)?.iter().filter(|device| access.device(device.id()).is_none())

@@ -380,7 +380,7 @@ fn only_unproved(
 /// repeated list would accept it unseen.
 fn check_has_no_rival(rights: &Computer, id: DeviceId) -> Result<(), ServiceError> {
     let came_at = rights.device(id).map(|own| own.first_seen).unwrap_or_default();
-    let since = rights.usage.installations.iter().filter(|own| own.heard_at >= came_at);
+    let since = rights.installations.iter().filter(|own| own.heard_at >= came_at);
     let mut callers = since.filter_map(|own| rights.device(own.device?));
     let Some(rival) = callers.find(|own| rights.is_authoritative(Some(own.id))) else { return Ok(()) };
     let why = format!(

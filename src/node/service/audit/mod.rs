@@ -11,15 +11,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::audit;
 use strongroom_domain::callers::Operation;
 use strongroom_domain::callers::denial::DenialCause;
-use strongroom_domain::cluster;
 use strongroom_domain::search::list::described_by;
 use strongroom_domain::state::StateError;
 use strongroom_domain::trail::AuditRecord;
 use strongroom_domain::trail::context::{PolicyVersion, approver_of};
 use strongroom_domain::trail::query::{Filter, WholeNames, Window};
+use strongroom_domain::{audit, cluster};
 use strongroom_protocol::proto::audit_part::Part;
 use strongroom_protocol::proto::peer::AuditCheckpointRequest;
 use strongroom_protocol::proto::{

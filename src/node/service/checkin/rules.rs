@@ -204,9 +204,7 @@ impl MachineHoldings {
 mod tests {
     use strongroom_domain::keys::KeyHistory;
     use strongroom_domain::testing;
-    use strongroom_values::ids::LogPosition;
-
-    use strongroom_values::ids::Role;
+    use strongroom_values::ids::{LogPosition, Role};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! What the agent of a machine has last said of its own work, for people.
 
-use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::reported::agent::{AgentReport, HardwareTest, SecureBootBinding};
 use strongroom_domain::reports::Bundle;
 use strongroom_protocol::proto::{AgentFacts, AgentFault};
@@ -14,7 +14,7 @@ pub(crate) fn agent_facts(bundle: &Bundle) -> Option<AgentFacts> {
         errors: errors.into_iter().map(|error| AgentFault { code: error.code, text: error.text }).collect(),
         would_do,
         changed_at_ms: record.changed_at.map(|at| at.0),
-        tpm: bundle.access.as_ref().and_then(MachineAccess::known_tpm).unwrap_or_default().to_owned(),
+        tpm: bundle.access.as_ref().and_then(Computer::known_tpm).unwrap_or_default().to_owned(),
         secure_boot_binding: match secure_boot_binding {
             SecureBootBinding::Unknown => String::new(),
             known => known.to_string(),

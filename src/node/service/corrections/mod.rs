@@ -7,7 +7,7 @@ mod verify;
 use std::cmp::Reverse;
 
 use strongroom_domain::callers::Operation;
-use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::Action;
 use strongroom_domain::import_log::ImportLog;
@@ -73,7 +73,7 @@ impl Service {
             self.catch_up().await;
         }
         let read = self.read_state(move |view| {
-            let (page, policy): (Vec<MachineAccess>, _) =
+            let (page, policy): (Vec<Computer>, _) =
                 (view.rows(&[], Some(after.as_bytes()), PAGE_ROWS)?, policy::policy(view)?);
             let next = page.last().filter(|_| page.len() == PAGE_ROWS).map(|last| last.machine.to_string());
             let mut machines = Vec::new();

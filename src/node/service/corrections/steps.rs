@@ -5,8 +5,7 @@ use strongroom_domain::audit::facts::Facts;
 use strongroom_domain::audit::{self, AUDIT_PAGE_MAX, Event as _};
 use strongroom_domain::computers::past::MachinePast;
 use strongroom_domain::computers::reported::ComplianceRecord;
-use strongroom_domain::computers::usage::Usage;
-use strongroom_domain::computers::{self, ComputerEvent, MachineAccess, MachineRecord};
+use strongroom_domain::computers::{self, Computer, ComputerEvent, MachineRecord};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::Action;
 use strongroom_domain::filing::KeyEvent;
@@ -14,7 +13,6 @@ use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::people::{Person, UserNames};
-use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::{Row, Rows, RowsExt as _, StateError};
 use strongroom_domain::ties::TieEvent;
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
@@ -58,10 +56,7 @@ impl Service {
                     (found, Vec::new(), last.map_or_else(|| AT_MACHINES.to_owned(), |id| id.to_string()))
                 }
                 Some(after) => {
-                    let is_named = |row: &MachineAccess| {
-                        Ok(row.rests_on(import)
-                            || Usage::read(view, &row.key())?.is_some_and(|usage| usage.rests_on(import)))
-                    };
+                    let is_named = |row: &Computer| Ok(row.rests_on(import) || row.labels_rest_on(import));
                     let (found, last) = page(view, after.as_bytes(), is_named, |row| row.machine.clone())?;
                     (Vec::new(), found, last.map(|id| format!("{AT_MACHINES}{id}")).unwrap_or_default())
                 }

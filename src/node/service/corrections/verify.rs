@@ -2,7 +2,7 @@
 
 use strongroom_domain::computers::keys::in_use;
 use strongroom_domain::computers::names::resolve;
-use strongroom_domain::computers::{self, Computer, MachineAccess};
+use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::state::{Rows, StateError};
@@ -102,7 +102,7 @@ fn verify_one(
             }
             () => String::new(),
         };
-        let is_covered = |access: MachineAccess| in_use::is_covered(rows, &access.life, id);
+        let is_covered = |access: Computer| in_use::is_covered(rows, &access.life, id);
         let is_retired = computers::access(rows, &key.machine)?.map_or(Ok(false), is_covered)?;
         VerifiedKey { is_there: true, remark, is_retired }
     })

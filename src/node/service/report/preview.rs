@@ -208,7 +208,7 @@ impl Service {
                 let (any, [was_guarded, is_guarded], old, new, compliance, added) = &*rules;
                 let page: Vec<MachineRecord> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
                 for machine in &page {
-                    let access = Computer::read(view, &machine.id)?.row;
+                    let access = Computer::read(view, &machine.id)?;
                     let targets = PatternTargets::read(view, new, &access, now())?;
                     let (was, is) =
                         (was_guarded.lists(view, old, &access, now())?, is_guarded.matches(&targets));

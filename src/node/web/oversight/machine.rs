@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::mode::ModeDecision;
-use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::reported::VolumeState;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::Bundle;
@@ -132,7 +132,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
             .map(|volume| describe_volume(volume, &line))
             .collect(),
         history: history(by, &bundle, past)?,
-        tpm: bundle.access.as_ref().filter(|_| past.is_none()).and_then(MachineAccess::known_tpm),
+        tpm: bundle.access.as_ref().filter(|_| past.is_none()).and_then(Computer::known_tpm),
         agent: agent_facts(&bundle).filter(|_| past.is_none()),
     })
 }
@@ -212,7 +212,7 @@ fn history(
         let causes = reader.phrase("disclosed", &[("key", &detail)]);
         events.extend(seen_at.map(|at| event(at, "key-disclosed", causes)));
     }
-    if let Some(MachineAccess { life, .. }) = &bundle.access {
+    if let Some(Computer { life, .. }) = &bundle.access {
         for retirement in bundle.past.retirements().chain(&life.retirements) {
             events.push(event(retirement.since, "retired", String::new()));
             events.extend(retirement.until.map(|until| event(until, "reactivated", String::new())));

@@ -5,7 +5,7 @@
 use strongroom_domain::cluster;
 use strongroom_domain::computers::devices::enrolled::devices_of;
 use strongroom_domain::computers::devices::system_volume::{SystemVolume, system_volume_of};
-use strongroom_domain::computers::{self, MachineAccess, MachineRecord};
+use strongroom_domain::computers::{self, Computer, MachineRecord};
 use strongroom_domain::keys::rotation::keys_of;
 use strongroom_domain::keys::sources::UNRECORDED;
 use strongroom_domain::state::{Rows, StateError};
@@ -19,7 +19,7 @@ const NEVER_SEEN: Timestamp = Timestamp(0);
 pub(super) fn convert(
     rows: &dyn Rows,
     machine: &MachineRecord,
-    access: &mut MachineAccess,
+    access: &mut Computer,
 ) -> Result<Evidence, StateError> {
     let mut evidence = Evidence::default();
     let reported = computers::compliance(rows, &machine.id)?;

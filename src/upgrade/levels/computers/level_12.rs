@@ -2,7 +2,7 @@
 //! not authoritative, counts as a later installation.
 
 use strongroom_domain::computers::devices::enrolled::devices_of;
-use strongroom_domain::computers::usage::{Installation, host_of};
+use strongroom_domain::computers::devices::installations::{Installation, host_of};
 use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::ties::assignments::AssignedBy;
@@ -17,15 +17,14 @@ pub(super) fn infer_installations(
         computer.assignments.iter().any(|own| own.source == AssignedBy::Device(None));
     let devices = computer.devices.iter().map(|device| Some(device.id));
     let devices = has_users_without_device.then_some(None).into_iter().chain(devices);
-    computer.usage.installations =
-        devices.map(|device| installation_of(computer, device, raised_at)).collect();
+    computer.installations = devices.map(|device| installation_of(computer, device, raised_at)).collect();
     infer_enrolments(computer, rows, raised_at)?;
     if let Some((Some(id), _)) = computer.reporter
         && computer.device(id).is_some()
         && computer.is_authoritative(Some(id))
         && let Some(record) = computers::compliance(rows, &computer.machine)?
     {
-        computer.usage.entry(Some(id)).name = host_of(&record.report.name);
+        computer.installation_mut(Some(id)).name = host_of(&record.report.name);
     }
     Ok(())
 }
@@ -54,8 +53,8 @@ fn infer_enrolments(
 ) -> Result<(), StateError> {
     let mut enrolled = devices_of(rows, &computer.machine)?;
     enrolled.retain(|record| record.enrolled_at < raised_at);
-    for device in computer.row.devices.iter().filter(|device| !device.is_fleet()) {
-        let installation = computer.usage.entry(Some(device.id));
+    for device in computer.devices.clone().iter().filter(|device| !device.is_fleet()) {
+        let installation = computer.installation_mut(Some(device.id));
         match enrolled.iter().find(|record| record.id() == device.id) {
             Some(record) => {
                 installation.is_revoked = record.is_revoked;

@@ -178,7 +178,7 @@ impl Records<'_> {
         let is_gone = history.replaced_by.is_some()
             || key.state == KeyState::Withdrawn
             || self.computer.closed_keys.contains(&key.id)
-            || self.computer.usage.locked.iter().any(|locked| locked.key_id == key.id);
+            || self.computer.locked.iter().any(|locked| locked.key_id == key.id);
         !(is_doubted || is_gone || key.volume.is_removable() || key.volume.is_of_removable_type())
     }
 
@@ -193,7 +193,7 @@ impl Records<'_> {
         let days_needed = if key.kind == SecretKind::FilevaultRecovery { 1 } else { SIGN_IN_DAYS };
         let since = self.escrow_before_rotations(key, device);
         let mut never_opened = user.seen.iter().flat_map(|seen| seen.never_opened.iter().flatten());
-        let Some(installation) = computer.usage.installations.iter().find(|own| own.device == device) else {
+        let Some(installation) = computer.installations.iter().find(|own| own.device == device) else {
             return Ok(false);
         };
         if days.iter().filter(|day| **day >= since).count() < days_needed
@@ -231,7 +231,7 @@ impl Records<'_> {
     /// Whether the computer had `key` when an officer assigned `user`, on an installation that the officer has meant.
     fn was_assigned(&self, user: &User<'_>, key: &KeyRecord) -> Result<bool, StateError> {
         let (computer, at) = (self.computer, user.own.last);
-        let mut installations = computer.usage.installations.iter();
+        let mut installations = computer.installations.iter();
         if installations.any(|later| {
             later.began_at > Some(at)
                 || (later.device.is_some() && computer.replaced_since(later.device) > Some(at))
@@ -289,7 +289,7 @@ impl Records<'_> {
                 .iter()
                 .all(|usage| usage.waiting_ends.is_empty() && usage.lost_users.is_empty());
         // Old releases did not record whether Intune's user was only the person who had enrolled the device.
-        let is_of_table = computer.usage.listings.is_empty()
+        let is_of_table = computer.listings.is_empty()
             && self.pasts.iter().all(|(id, past)| *id != key.id || past.devices.is_empty())
             && KeyPast::of(self.rows, key.id)?.joined.is_none();
         let is_in_place =
@@ -305,7 +305,7 @@ impl Records<'_> {
     /// The Entra device with which imports have named `user`, if there is only one.
     fn object_of(&self, user: &UserName) -> Option<Uuid> {
         let hashes = Listing::new(Uuid::nil(), std::slice::from_ref(user), None, Link::Own).users;
-        let listings = self.computer.usage.listings.iter().map(|listed| &listed.fact);
+        let listings = self.computer.listings.iter().map(|listed| &listed.fact);
         let mut theirs =
             listings.filter(|listing| listing.tie >= Link::Own && listing.users.contains(&hashes[0]));
         let device = theirs.next()?.device;
@@ -315,7 +315,7 @@ impl Records<'_> {
     /// Whether a restore has lost the undo of an import that has named `key` or its computer.
     fn awaits_undo(&self, key: &KeyRecord) -> Result<bool, StateError> {
         let claims = KeySources::read(self.rows, key.id)?.claims.into_iter().filter_map(|claim| claim.import);
-        let of_ids = self.computer.usage.source_imports.values().flatten().copied();
+        let of_ids = self.computer.source_imports.values().flatten().copied();
         for import in claims.chain(of_ids).chain(self.evidence.imports.iter().map(|row| row.import)) {
             if lost_undo(self.rows, import)?.is_some() {
                 return Ok(true);

@@ -166,6 +166,20 @@ fn old_nodes_hand_over_only_so_much_and_salvage_brings_the_rest() {
 }
 
 #[test]
+fn a_batch_that_is_stored_in_part_counts_against_the_quota() {
+    let mut fleet = Fleet::new();
+    let keys = [(1, "PC-1"), (2, "pc-1")].map(|(number, machine)| {
+        let mut key =
+            escrow(number).to_record(KeyState::Active, &olga().0, fleet.now, LogPosition::default());
+        key.machine = id(machine);
+        SalvagedKey { key, history: None, seen: Vec::new(), instead_of: None }
+    });
+    let reply = fleet.run_added(&caller(Role::Node, "1"), Action::HandedOverKeys(keys.into()));
+    assert!(matches!(reply, Reply::OldDataKey { .. }), "{reply:?}");
+    assert_eq!(HandedOver::read(&fleet.replica.state, ONLY_ROW).unwrap().unwrap().used.records, 2);
+}
+
+#[test]
 fn only_an_ending_asks_for_a_backup() {
     let last =
         |fleet: &Fleet| LastEnding::read(&fleet.replica.state, ONLY_ROW).unwrap().map(|last| last.index);

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use strongroom_domain::access::commands::MachineChange;
 use strongroom_domain::callers::scope::Scope;
 use strongroom_domain::callers::source::{Credential, Source, Subject};
-use strongroom_domain::computers::MachineAccess;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::devices::enrolled::EnrolmentScope;
 use strongroom_domain::computers::names::{domain_by, sealed_for};
 use strongroom_domain::computers::reported::MachineReport;
@@ -359,10 +359,10 @@ impl Fleet {
         keys::key(&self.replica.state, key_id(number)).unwrap().unwrap().state
     }
 
-    fn access(&self, machine: &str) -> MachineAccess {
+    fn access(&self, machine: &str) -> Computer {
         strongroom_domain::computers::access(&self.replica.state, &id(machine))
             .unwrap()
-            .unwrap_or(MachineAccess::none(id(machine)))
+            .unwrap_or(Computer::none(id(machine)))
     }
 
     /// The keys of the finding `key-not-proved`.

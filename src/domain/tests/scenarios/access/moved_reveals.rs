@@ -1,16 +1,14 @@
 //! A reveal stays in the reports of every machine that its key has belonged to.
 
-use strongroom_domain::audit;
 use strongroom_domain::audit::EventKind;
 use strongroom_domain::computers::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::import_log::ImportEvent;
-use strongroom_domain::keys;
 use strongroom_domain::reports::{AuditedRequest, RecoveryFilter};
 use strongroom_domain::testing::plain;
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::trail::AuditRecord;
 use strongroom_domain::trail::query::{Filter, Window};
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
+use strongroom_domain::{audit, keys};
 use strongroom_trail::line::LINE_MAX_BYTES;
 use strongroom_values::limits::USERS_MAX;
 

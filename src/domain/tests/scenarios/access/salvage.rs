@@ -6,8 +6,7 @@ use strongroom_domain::filing::KeyEvent;
 use strongroom_domain::keys;
 use strongroom_domain::salvage::keys::{SalvagedKey, salvaged};
 use strongroom_domain::state::memory::Memory;
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 
 use super::*;
 

@@ -1,7 +1,6 @@
 //! Summaries of bulk actions, from audit records to the messages that are sent.
 
-use strongroom_domain::approvals::ApprovalEvent;
-use strongroom_domain::approvals::Listed;
+use strongroom_domain::approvals::{ApprovalEvent, Listed};
 use strongroom_domain::callers::source::RecordedSource;
 use strongroom_domain::compliance::ComplianceEvent;
 use strongroom_domain::computers::ComputerEvent;
@@ -17,8 +16,7 @@ use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::identity;
 use strongroom_domain::ties::TieEvent;
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{KeyId, LogPosition, MachineId, Role, Timestamp};
 use uuid::Uuid;
 

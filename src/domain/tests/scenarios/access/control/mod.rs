@@ -336,6 +336,26 @@ fn an_admission_is_granted_for_the_key_that_has_come() {
 }
 
 #[test]
+fn a_request_for_admission_ends_with_its_invitation() {
+    let id = RequestId(Uuid::from_u128(1));
+    let endings: [&dyn Fn(&mut Fleet); 3] = [
+        &|fleet| _ = fleet.does(&bob(), Action::Invitation(InvitationAction::Withdraw { id })),
+        &|fleet| {
+            _ = fleet.does(&bob(), Action::Invitation(InvitationAction::RevokePerson { name: "cem".into() }))
+        },
+        &|fleet| fleet.wait(1),
+    ];
+    for end in endings {
+        let (mut fleet, invitee) = (Fleet::controlled(), person("cem", &[Role::Helpdesk]));
+        fleet.does(&ann(), Action::Invitation(InvitationAction::Invite { id, invitee, hours: 12 }));
+        fleet.waits(&holder(), redeem(1, 1, ""));
+        assert_eq!(fleet.queue().len(), 1);
+        end(&mut fleet);
+        assert_eq!(fleet.queue(), []);
+    }
+}
+
+#[test]
 fn root_is_the_second_person_of_a_lone_administrator_and_is_on_record() {
     let mut fleet = Fleet::controlled();
     fleet.does(&ann(), Action::Invitation(InvitationAction::RevokePerson { name: "bob".to_owned() }));

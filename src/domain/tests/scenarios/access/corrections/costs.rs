@@ -248,7 +248,7 @@ fn a_reveal_prepares_each_pattern_once_for_all_machines_with_the_secret() {
 fn a_machine_with_many_names_prepares_each_pattern_once() {
     assert_linear(40, |count| {
         let policy = json!({"groups": {"board": patterns(count)}}).to_string();
-        let (policy, mut access) = (Policy::from_json(&policy).unwrap(), MachineAccess::none(id("PC-1")));
+        let (policy, mut access) = (Policy::from_json(&policy).unwrap(), Computer::none(id("PC-1")));
         access.names = (0..32 + count).map(|number| format!("DESK-{number}")).collect();
         access.names[1] = "BOARD-1-A".to_owned();
         let cost = allocations(|| drop(access.bound_names(&policy)));

@@ -15,8 +15,7 @@ use strongroom_domain::imports::key_rows::EscrowAnswer;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
-use strongroom_domain::trail::AuditEvent;
-use strongroom_domain::trail::AuditRecord;
+use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::refusal::Refusal;
 
