@@ -6,8 +6,7 @@ use proptest::sample::Index;
 use serde_json::{Value, json};
 use strongroom_values::ids::{LogPosition, Role, Timestamp};
 
-use super::AuditEvent;
-use super::*;
+use super::{AuditEvent, *};
 use crate::audit;
 use crate::callers::source::RecordedSource;
 use crate::cluster::ClusterEvent;
@@ -94,13 +93,15 @@ fn the_lines_and_hashes_of_an_export_never_change() {
 
 #[test]
 fn the_export_has_every_event() {
-    // The error lists all variants.
-    let unknown = serde_json::from_value::<AuditEvent>(json!("?")).unwrap_err().to_string();
-    let listed = unknown.split('`').skip(3).step_by(2);
-    let names: Vec<String> = every_event().iter().map(|event| format!("{event:?}")).collect();
-    let missing: Vec<&str> =
-        listed.filter(|name| !names.iter().any(|known| known.starts_with(name))).collect();
-    assert_eq!(missing, [""; 0], "in {unknown}");
+    let name = |event| match json!(event) {
+        serde_json::Value::Object(variant) => variant.keys().next().unwrap().clone(),
+        unit => unit.as_str().unwrap().to_owned(),
+    };
+    let exported = std::collections::BTreeSet::from_iter(every_event().into_iter().map(name));
+    // A name that two topics have would be listed twice.
+    let mut all = crate::testing::variants_of::<AuditEvent>().to_vec();
+    all.sort();
+    assert_eq!(Vec::from_iter(exported), all);
 }
 
 /// Every value that differs from `value` in one place. Some may not be valid.
