@@ -271,3 +271,24 @@ test("an officer assigns a user from the list of computers whose key goes to nob
   assert.equal(await page.getByText(machine).count(), 0);
   assert.deepEqual(await missing(), []);
 });
+
+test("an officer chooses which of two keys under one name a user gets", async () => {
+  const [theirs, other] = [key(901), { ...key(902), machine: name(901) }];
+  await cluster.escrow(theirs, other);
+  const page = await signedIn(cluster, "officer");
+  await page.goto(`/computer?name=${name(901)}`);
+  await act(page, "Assign a user");
+  await page.getByLabel("User name").fill("CORP\\user901");
+  await press(page, "Find");
+  await press(page, "Assign this name anyway");
+  await says(page, "Nobody was assigned");
+  await page.getByLabel("Key that the user gets").selectOption(theirs.key_id);
+  await inspect(page, "computer-assign-key");
+  await press(page, "Assign this name anyway");
+  const { keys } = await cluster.ok("officer", `/api/v1/machines/${name(901)}/access`);
+  const gets = (/** @type {{users: string[]}} */ { users }) => users.includes("CORP\\user901");
+  assert.deepEqual(
+    keys.filter(gets).map((/** @type {{key_id: string}} */ { key_id }) => key_id),
+    [theirs.key_id],
+  );
+});

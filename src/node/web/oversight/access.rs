@@ -20,9 +20,9 @@ pub async fn machine(by: Overseer<'_>, machine: &str) -> Result<MachineFacts, Se
 pub async fn change_machine(
     by: Overseer<'_>,
     request_id: String,
-    fields: [&str; 4],
+    fields: [&str; 5],
 ) -> Result<(), ServiceError> {
-    let [machine, change, target, reason] = fields.map(str::to_owned);
+    let [machine, change, target, reason, key_id] = fields.map(str::to_owned);
     if let Some(change) = change.strip_suffix("-key").map(str::to_owned) {
         let message =
             ChangeKeyRequest { request_id, key_id: target, change, machine, reason, dry_run: false };
@@ -35,6 +35,7 @@ pub async fn change_machine(
         change,
         target,
         reason,
+        key_id,
         exact: true,
         ..Default::default()
     };

@@ -128,7 +128,7 @@ async fn change(v: &PageRequest, task: ListTask, name: &str) -> Result<(), Servi
     let id = v.request_id(&[task.name, name, reason, until]);
     match task.name {
         EXEMPT => rules::request_exemption(by, id, [name, reason, until]).await.map(drop),
-        change => access::change_machine(by, id, [name, change, "", reason]).await,
+        change => access::change_machine(by, id, [name, change, "", reason, ""]).await,
     }
 }
 

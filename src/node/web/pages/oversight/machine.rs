@@ -54,7 +54,7 @@ pub(in crate::web::pages) async fn change_access(v: &PageRequest) -> PageResult 
     if let Some(question) = confirm::ask(v, v.field("change")) {
         return question;
     }
-    let fields = ["name", "change", "target", "reason"].map(|name| v.field(name));
+    let fields = ["name", "change", "target", "reason", "key_id"].map(|name| v.field(name));
     match or_problem(access::change_machine(v.overseer()?, v.request_id(&fields), fields).await)? {
         Ok(()) => {
             let change = fields[1];
