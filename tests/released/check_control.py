@@ -21,6 +21,12 @@ def requests(cluster: Cluster) -> dict[str, Any]:
     return {one["id"]: one for one in listed["approvals"] + listed["requests"]}
 
 
+def end_of_invitation(cluster: Cluster, name: str) -> Any:
+    (listed,), _ = cluster.ask("bob", "access", "list")
+    (end,) = (one["expires_at"] for one in listed["invitations"] if one["name"] == name)
+    return end
+
+
 def expected_of(cluster: Cluster) -> Any:
     return json.loads(Path(cluster.path("EXPECTED.json")).read_text(encoding="utf-8"))
 
@@ -39,6 +45,9 @@ def check_guarded(cluster: Cluster) -> None:
         by_name = ["--profile", cluster.path("profiles", "by-name"), "--endpoints", endpoint, "--timeout", "60"]
         _, error = cluster.run("find", "--machine", "LOANED", *by_name)
         check("a profile uses the saved address of a name that no longer resolves", not error, error)
+    # Old releases listed a week for an admission too, although it ended with its invitation.
+    (admission,) = (request["id"] for request in expected["requests"] if request["what"] == "an admission")
+    expected["listed"][admission]["expires_at"] = end_of_invitation(cluster, "newcomer")
     wrong = difference(expected["listed"], requests(cluster))
     check("the same requests are open", not wrong, wrong)
     for request in expected["requests"]:
