@@ -11,7 +11,7 @@
 //! was asked gives the same answer again. The id is also in the error of a failed call, and in the logs of
 //! the nodes.
 //!
-//! What a node signs verifies offline with [`signed`], and the audit trail with [`check`], [`line`](strongroom_trail::line) and
+//! What a node signs verifies offline with [`signed`], and the audit trail with [`check`], [`line`](mod@line) and
 //! [`follow_stored`]. The folder `examples` has complete programs that escrow, reveal and verify.
 //!
 //! Every call can fail with any [`ClientError`]. A method says more if it matters what has happened by then.

@@ -37,7 +37,7 @@ pub struct ClusterRecord {
     pub name: ClusterName,
     /// When the cluster was initialised.
     pub created_at: Timestamp,
-    /// The offline recipient that `init` was given. [`recipients::OfflineRecipients`](recipients::OfflineRecipients) has the current ones.
+    /// The offline recipient that `init` was given. [`recipients::OfflineRecipients`] has the current ones.
     pub offline_recipient: String,
     /// `dev` or `demo` has created it, so it needs no limit on reveals.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

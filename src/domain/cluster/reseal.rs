@@ -37,7 +37,7 @@ pub struct Reseal {
     /// How many keys are under older data keys, if this step begins a pass.
     pub to_do: u64,
     /// How many keys after `after` this step covers, whether they need resealing or not; at most
-    /// [`RESEAL_ROWS_MAX`](RESEAL_ROWS_MAX).
+    /// [`RESEAL_ROWS_MAX`].
     pub rows: u32,
     /// Those of them that were sealed under the new data key.
     pub keys: Vec<ResealedKey>,
@@ -48,7 +48,7 @@ pub struct Reseal {
 pub struct ResealedKey {
     /// The key.
     pub key_id: KeyId,
-    /// [`sealed_digest`](sealed_digest) of the stored key that this was made from. Nothing else
+    /// [`sealed_digest`] of the stored key that this was made from. Nothing else
     /// is replaced.
     pub was: [u8; 32],
     /// The same secret.

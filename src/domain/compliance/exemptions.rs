@@ -28,7 +28,7 @@ pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 2_000;
 const PAGE_ROWS: usize = 1_024;
 
 /// Recent requests of one person for exemptions: see
-/// [`EXEMPTION_REQUESTS_PER_HOUR_MAX`](EXEMPTION_REQUESTS_PER_HOUR_MAX).
+/// [`EXEMPTION_REQUESTS_PER_HOUR_MAX`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExemptionTally {
     /// The person.

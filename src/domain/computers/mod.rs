@@ -1,5 +1,5 @@
 //! Everything that is known of a computer. The code also calls it a *machine*. Every known computer has a
-//! [`MachineRecord`], and is changed through an [edit](edit), which keeps its rows consistent.
+//! [`MachineRecord`], and is changed through an edit, which keeps its rows consistent.
 //!
 //! | file | contents |
 //! |---|---|
@@ -50,7 +50,7 @@ pub const USERS_PER_MACHINE_MAX: usize = 64;
 /// The maximum number of computers in one command.
 pub const MACHINES_PER_ENTRY_MAX: usize = 256;
 
-/// A computer. Over time, several [devices](devices) may call under its name.
+/// A computer. Over time, several [devices] may call under its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineRecord {
     /// Its stable id.

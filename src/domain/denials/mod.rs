@@ -20,7 +20,7 @@ use crate::context::{ApplyError, Context};
 use crate::state::rows::row;
 use crate::state::{Row as _, Rows, RowsExt as _, StateError, StateExt as _};
 
-/// Recent denials of one person: see [`DENIALS_PER_HOUR_MAX`](crate::callers::denial::DENIALS_PER_HOUR_MAX).
+/// Recent denials of one person: see [`DENIALS_PER_HOUR_MAX`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DenialTally {
     /// The person.

@@ -1,6 +1,6 @@
 //! Stores many recovery keys in one log entry, so that an import needs one round of consensus for all of them.
 //!
-//! The escrows are applied one by one, in order (see [`escrow`](crate::escrow)). One that is refused, or is sealed under an old data
+//! The escrows are applied one by one, in order (see [`escrow`]). One that is refused, or is sealed under an old data
 //! key, does not hold up the others. Each has its own request id, so a conflict is audited once even if the retry comes
 //! in another batch.
 

@@ -339,7 +339,7 @@ impl Reasons {
         Ok(())
     }
 
-    /// Checks that `reason` is accepted. It may end with a [`ticket`](super::ticket).
+    /// Checks that `reason` is accepted. It may end with a [`ticket`].
     ///
     /// # Errors
     /// [`Invalid`] for the field `reason`, with the accepted ones.

@@ -1,8 +1,8 @@
 //! Reveals a recovery key. One log entry authorises the reveal, audits it, and makes a rotation due, or does none of
 //! these.
 //!
-//! The rules are in [`decide`](super::decide). Requests that are denied, require approval or name an unknown key are audited too,
-//! up to a limit ([`denials`](crate::denials)). Only a malformed request, or one whose reason the policy does not accept, leaves no
+//! The rules are in [`decide`]. Requests that are denied, require approval or name an unknown key are audited too,
+//! up to a limit ([`denials`]). Only a malformed request, or one whose reason the policy does not accept, leaves no
 //! audit record.
 
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@
 //! acknowledged. A node that finds such keys on some other disk offers them again.
 //!
 //! The changes that came with such a key are lost too: the computer may have a new user or disk, or its name may now
-//! belong to another computer. So every salvaged key is [withheld](Computer::withheld). Only the advanced help
+//! belong to another computer. So every salvaged key is withheld. Only the advanced help
 //! desk gets it, until its device shows that it has the key, or an officer accepts it.
 //!
 //! A salvaged key keeps its original time and log position. So its receipts stay valid, and a key that the device has

@@ -1,4 +1,4 @@
-//! The [audit](crate::audit) trail as a whole, with the events of all topics.
+//! The [audit] trail as a whole, with the events of all topics.
 //!
 //! | file | contents |
 //! |---|---|

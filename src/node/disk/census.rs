@@ -1,7 +1,7 @@
 //! The saved [census](strongroom_domain::reports::kept). A node shows it after a start, until it has counted again. Nothing
 //! depends on it: a file of another release or cluster, or a damaged one, is not read.
 //!
-//! It has records by [`format`](strongroom_store::format), each behind its length: what wrote it, the census, its segments. Then comes a
+//! It has records by [`format`](mod@format), each behind its length: what wrote it, the census, its segments. Then comes a
 //! length of 0, and the SHA-256 of all that.
 
 use std::fs::{self, File};

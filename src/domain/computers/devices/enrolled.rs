@@ -8,7 +8,8 @@
 //! secret (see `computers::devices::proofs`). A name that is already in use therefore neither blocks a new device nor
 //! revokes an old one. The row of a name holds its newest device, and `Namesakes` holds the earlier ones.
 //!
-//! A [`ComputerCertificate`] acts as an enrolment key for the one name in it. Its device must prove each key too,
+//! A [computer certificate](strongroom_values::certificates::ComputerCertificate)
+//! acts as an enrolment key for the one name in it. Its device must prove each key too,
 //! because in many companies more people can get a certificate for a computer's name than may see that computer's keys.
 
 use std::collections::BTreeSet;

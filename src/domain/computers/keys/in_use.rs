@@ -4,7 +4,7 @@
 //! name, so the purge is refused until an officer moves or withdraws that key, or reactivates the computer and retires it again.
 //! A row that itself says that the computer is retired is no sign of use.
 //!
-//! No retirement covers a key that may be stored under the wrong computer: see [`is_misfiled`] and [`note_elsewhere`].
+//! No retirement covers a key that may be stored under the wrong computer: see `is_misfiled` and `note_elsewhere`.
 
 use strongroom_values::ids::{KeyId, MachineId, Timestamp};
 use strongroom_values::refusal::Refusal;

@@ -1,4 +1,4 @@
-//! Imported names, OUs and name links that need a [permit](ChangePermit), because they change whether a reveal requires
+//! Imported names, OUs and name links that need a `ChangePermit`, because they change whether a reveal requires
 //! approval, or which help desk serves a computer. No import can remove a need for approval, so without this limit one
 //! import could make the help desk request approval for every key.
 
