@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use strongroom_domain::callers::source::RecordedSource;
+use strongroom_domain::computers;
 use strongroom_domain::dispatch::{Action, Command};
 use strongroom_domain::escrow::Escrow;
-use strongroom_domain::keys;
 use strongroom_store::log::{Log, LogOptions};
 use strongroom_store::snapshot::Snapshots;
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
@@ -183,7 +183,7 @@ fn bench_state(c: &mut Criterion) {
         b.iter(|| {
             number = (number + 7_919) % keys;
             let view = bed.state_store.view().expect("a view");
-            black_box(keys::key(&view, key_id(number + 1)).expect("it reads")).expect("it is there")
+            black_box(computers::key(&view, key_id(number + 1)).expect("it reads")).expect("it is there")
         });
     });
     group.throughput(Throughput::Elements(DRAINED));

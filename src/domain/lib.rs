@@ -27,8 +27,9 @@
 //! | [`naming`] | labels, renames and merges of computers |
 //! | [`compliance`] | uploaded reports, the compliance policy, exemptions, and the verdict |
 //! | [`filing`] | the place and the state of a stored key, and its rotation |
+//! | [`reseal`] | seals the stored keys under a new data key |
 //! | [`enrolment`] | enrolment keys, and the enrolment of devices |
-//! | [`computers`] | everything that is known of a computer, and how it is changed |
+//! | [`computers`] | everything that is known of a computer, with its keys, and how it is changed |
 //! | [`ties`] | **the rule of who gets a key** |
 //! | [`people`] | the names of a person, staff profiles, invitations and sessions |
 //! | [`cluster`] | members, the keyring, and offline recipients |
@@ -40,7 +41,7 @@
 //! | [`denials`] | the limit on denied requests |
 //! | [`context`] | the rows, time, caller and log position of a command |
 //! | [`audit`] | chains the events of any topic |
-//! | [`keys`] | the stored keys |
+//! | [`keys`] | what a key is, and where it came from |
 //! | [`callers`] | who calls, what each role may do, and why a caller is denied |
 //! | [`state`] | tables, rows and feature levels |
 
@@ -70,6 +71,7 @@ pub mod notify;
 pub mod people;
 pub mod policy;
 pub mod reports;
+pub mod reseal;
 pub mod reveals;
 pub mod revocation;
 pub mod salvage;

@@ -18,17 +18,19 @@ use crate::audit::expiry::AuditExpiry;
 use crate::callers::source::{Credential, RecordedSource, Source};
 use crate::cluster::NodeRecord;
 use crate::cluster::members::Initialize;
+use crate::computers::keys::stored::KeyApart;
 use crate::computers::reported::MachineReport;
+use crate::computers::{self, Computer};
 use crate::dispatch::{Action, Command, Reply};
 use crate::escrow::Escrow;
 use crate::imports::key_rows::{EscrowAnswer, ImportedKey};
 use crate::keys::sealer::{KeyPlace, Resealed, Sealer, Sealing};
-use crate::keys::{KeyRecord, KeyringRecord};
+use crate::keys::{KeyIndex, KeyRecord, KeyringRecord};
 use crate::policy::commands::SetPolicy;
 use crate::reveals::Reveal;
 use crate::salvage::unapplied::{EntryRows, Unapplied};
 use crate::state::memory::Memory;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, Rows, RowsExt as _, State, StateError};
 use crate::trail::AuditRecord;
 use crate::{audit, policy};
 
@@ -96,10 +98,30 @@ pub fn cut_off(before: &Memory, after: &Memory) -> Unapplied {
         let unchanged = before.all::<R>().unwrap();
         after.all().unwrap().into_iter().filter(|row| !unchanged.contains(row)).collect()
     }
-    let (keys, sources, access) = (changed(before, after), changed(before, after), changed(before, after));
+    let (computers, apart): (Vec<Computer>, Vec<KeyApart>) = (changed(before, after), changed(before, after));
+    let keys =
+        computers.iter().flat_map(|computer| &computer.keys).chain(apart.iter().map(|apart| &apart.stored));
+    let (keys, sources) = (keys.map(|stored| stored.key.clone()).collect(), changed(before, after));
+    let access = computers.into_iter().map(|computer| computer.access).collect();
     let mut found = Unapplied::default();
     found.collect(EntryRows { keys, sources, access, keyring: None });
     found
+}
+
+/// All keys in `rows`, in the order of their ids.
+pub fn all_keys(rows: &dyn Rows) -> Vec<KeyRecord> {
+    computers::keys_after(rows, None, usize::MAX).unwrap()
+}
+
+/// The ids of the archived keys in `rows`.
+pub fn archived_keys(rows: &dyn Rows) -> Vec<KeyId> {
+    let all: Vec<KeyIndex> = rows.rows(&[], None, usize::MAX).unwrap();
+    all.iter().filter(|index| index.is_archived).map(|index| index.id).collect()
+}
+
+/// Makes [`machine`] one that has had as many keys archived as are allowed in the day that begins `at`.
+pub fn use_up_archive(state: &mut dyn State, at: Timestamp) {
+    computers::change(state, &machine(), |computer| computer.archived = Some((at, 4_096))).unwrap();
 }
 
 /// A moment on that day since 1970.

@@ -10,7 +10,6 @@ use strongroom_domain::approvals::reveal::Approval;
 use strongroom_domain::callers::denial::Denial;
 use strongroom_domain::computers::need::{self, Need};
 use strongroom_domain::computers::{self};
-use strongroom_domain::keys;
 use strongroom_domain::policy::document::{Policy, WithoutQuorum};
 use strongroom_domain::reveals::decide;
 use strongroom_domain::state::{Rows, StateError};
@@ -106,7 +105,7 @@ impl fmt::Display for ApprovalCause {
 
 /// Whether a key unlocks a machine that is reported lost or stolen.
 pub(crate) fn unlocks_lost_machine(rows: &dyn Rows, key_id: KeyId) -> bool {
-    logging_errors(|| keys::key(rows, key_id)?.map_or(Ok(false), |key| need::is_lost(rows, &key)))
+    logging_errors(|| computers::key(rows, key_id)?.map_or(Ok(false), |key| need::is_lost(rows, &key)))
 }
 
 /// Whether a machine is reported lost or stolen.

@@ -5,9 +5,10 @@ use strongroom_domain::callers::reason::{Problem, Reason};
 use strongroom_domain::callers::source::Credential;
 use strongroom_domain::callers::{Operation, allows, must_name_user};
 use strongroom_domain::cluster::{self, ClusterEvent};
+use strongroom_domain::computers;
 use strongroom_domain::dispatch::{Action, Command, Reply, unchecked};
 use strongroom_domain::escrow::Escrow;
-use strongroom_domain::keys::{self, KeyringRecord};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::reveals::Reveal;
 use strongroom_domain::reveals::decide::reason_for;
 use strongroom_domain::salvage::keys::SalvagedKey;
@@ -146,7 +147,7 @@ fn may_have_had_key(rows: &dyn Rows, command: &Command) -> Result<bool, StateErr
         Role::SelfService => command.by.user(),
         role => reveal.user.clone().filter(|_| must_name_user(role)),
     };
-    let Some((user, key)) = user.zip(keys::key(rows, reveal.key_id)?) else { return Ok(false) };
+    let Some((user, key)) = user.zip(computers::key(rows, reveal.key_id)?) else { return Ok(false) };
     let reason = reason_for(rows, &key, &user, command.at)?;
     Ok(reason.problem() == Some(Problem::NoConfirmedUser)
         && !matches!(reason, Reason::NoUser | Reason::OtherAccount))
@@ -184,7 +185,7 @@ fn keep_as_disputed(
     offered.key.state = disputed(offered.key.state);
     // A secret is sealed for its id, so it cannot be stored under another one. No release has acknowledged a key whose id
     // was taken without having it sealed again.
-    if keys::key(state, offered.key.id)?.is_some() {
+    if computers::key(state, offered.key.id)?.is_some() {
         return Ok(());
     }
     offered.judged(state)?.map_or(Ok(()), |found| unchecked::keep_key(state, position, command, &found))

@@ -72,7 +72,7 @@ fn row_hash(key: &[u8], value: &[u8]) -> [u64; 4] {
 fn lose_key(data: &Path, key: KeyId, unnoticed: bool) {
     let stopped = StoppedDatabase::open(&database(data));
     let is_record =
-        |row: &[u8]| row[0] == KeyRecord::TABLE as u8 && row.windows(16).any(|part| part == key.0.as_bytes());
+        |row: &[u8]| row[0] == KeyIndex::TABLE as u8 && row.windows(16).any(|part| part == key.0.as_bytes());
     let found = stopped.rows().into_iter().find(|(row, _)| is_record(row));
     let (row, value) = found.expect("the record of the key");
     let mut applied: Applied = format::decode(&stopped.applied()).expect("decodes");

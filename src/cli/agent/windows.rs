@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_agent::bitlocker::{self, Order};
-use strongroom_agent::windows::{self, Computer, Installation};
+use strongroom_agent::windows::{self, Access, Installation};
 use strongroom_agent::{AgentErrorKind, RoundOutcome};
 use strongroom_values::ids::MachineId;
 
@@ -86,7 +86,7 @@ impl AgentCommand {
         };
         let round = async |order| {
             windows::start_logging(printer.is_watched());
-            Box::pin(bitlocker::round(&installation.configure()?, &Computer, order)).await
+            Box::pin(bitlocker::round(&installation.configure()?, &Access, order)).await
         };
         let of_window = |error: io::Error| {
             Failure::failed(format!(

@@ -106,12 +106,7 @@ mod tests {
                 escrowed_by: "spiffe://test/importer/import".parse().unwrap(),
                 position: LogPosition { term: u64::MAX, index: u64::MAX },
             },
-            history: Some(KeyHistory {
-                key_id: id,
-                disclosed_at: Some(at),
-                retired_at: Some(at),
-                replaced_by: Some(id),
-            }),
+            history: Some(KeyHistory { disclosed_at: Some(at), retired_at: Some(at), replaced_by: Some(id) }),
             seen: vec![(user, at); USERS_PER_MACHINE_MAX],
             instead_of: None,
         };

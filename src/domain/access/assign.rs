@@ -8,20 +8,19 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
 use crate::callers::reason::{EndCause, Reason};
-use crate::computers::Computer;
 use crate::computers::keys::Doubt;
 use crate::computers::reported::VolumeReport;
-use crate::keys::rotation::recent_keys_of;
-use crate::keys::{self, KeyRecord};
+use crate::computers::{self, Access, recent_keys_of};
+use crate::keys::KeyRecord;
 use crate::state::{Rows, StateError};
 use crate::ties::account::Account;
 use crate::ties::assignments::{Assignment, Tie};
-use crate::ties::drives::DriveKey;
+use crate::ties::drives::{DriveKey, drive_of};
 
 /// The keys to tie, or why the assignment is refused.
 pub(crate) type Choice = Result<Vec<KeyId>, Refusal>;
 
-impl Computer {
+impl Access {
     /// The newest key of each drive; none only if the computer has no key yet. `volumes` are those of its last report.
     pub(crate) fn keys_to_assign(
         &self,
@@ -47,7 +46,7 @@ impl Computer {
             return Ok(Err(self.needs_key("two computers seem to have this name")));
         }
         for new in newest.iter().filter_map(record_of) {
-            if self.may_be_anothers(new.id, &self.rivals_of(rows, new, &stored)?, account) {
+            if self.may_be_anothers(new.id, &self.rivals_of(new, &stored), account) {
                 let why = format!("it may be two computers, and its newest key, {}, somebody else's", new.id);
                 return Ok(Err(self.needs_key(&why)));
             }
@@ -76,7 +75,7 @@ impl Computer {
         account: &Account,
         now: Timestamp,
     ) -> Result<Choice, StateError> {
-        let Some(key) = keys::key(rows, id)?.filter(|key| key.machine == self.machine) else {
+        let Some(key) = computers::key(rows, id)?.filter(|key| key.machine == self.machine) else {
             let why =
                 format!("{0} has no key {id}. `strongroom machine show {0}` lists its keys", self.machine);
             return Ok(Err(Refusal::NotFound(why)));
@@ -84,11 +83,11 @@ impl Computer {
         if let Some(refusal) = self.objection_to(&key) {
             return Ok(Err(refusal));
         }
-        let (drive, mut keys) = (DriveKey::of(rows, &key)?.drive, vec![id]);
+        let (drive, mut keys) = (drive_of(&key), vec![id]);
         let theirs = self.current().filter(|own| own.source.is_officer() && account.is(own));
         for tie in theirs.flat_map(Assignment::live_ties) {
-            if let Some(other) = keys::key(rows, tie.key)?
-                && DriveKey::of(rows, &other)?.drive != drive
+            if let Some(other) = computers::key(rows, tie.key)?
+                && drive_of(&other) != drive
                 && self.reason(rows, account, &other, now)? == Reason::Assigned
             {
                 keys.push(other.id);
@@ -102,7 +101,7 @@ impl Computer {
     pub(crate) fn has_keys_of_two_computers(&self, rows: &dyn Rows) -> Result<bool, StateError> {
         let keys = DriveKey::all_of(rows, &self.machine)?;
         let system = keys.iter().find(|key| key.drive.is_none() && key.is_newest_among(&keys));
-        let system = system.map(|key| keys::key(rows, key.id)).transpose()?.flatten();
+        let system = system.map(|key| computers::key(rows, key.id)).transpose()?.flatten();
         let last_holders = |key: &DriveKey| {
             let has_lasted = |tie: &Tie| matches!(tie.end, Some((_, EndCause::Retired | EndCause::Lost)));
             let holders = self.assignments.iter().filter(|own| own.tie(key.id).is_some_and(has_lasted));
@@ -137,22 +136,17 @@ impl Computer {
 
     /// The other keys of the drive of `new`, unless they are known to be of the same computer. Retired keys count too, because
     /// an agent retires the keys of its name that it does not have.
-    fn rivals_of(
-        &self,
-        rows: &dyn Rows,
-        new: &KeyRecord,
-        stored: &[KeyRecord],
-    ) -> Result<Vec<KeyId>, StateError> {
-        let (drive, mut rivals) = (DriveKey::of(rows, new)?.drive, Vec::new());
+    fn rivals_of(&self, new: &KeyRecord, stored: &[KeyRecord]) -> Vec<KeyId> {
+        let (drive, mut rivals) = (drive_of(new), Vec::new());
         for old in stored.iter().filter(|old| {
             !old.state.is_disputed_or_withdrawn()
                 && !self.is_of_rejected_device(old.id)
                 && !self.are_of_one_computer(old, new)
         }) {
             let is_removable = old.volume.is_removable() || old.volume.is_of_removable_type();
-            rivals.extend((!is_removable && DriveKey::of(rows, old)?.drive == drive).then_some(old.id));
+            rivals.extend((!is_removable && drive_of(old) == drive).then_some(old.id));
         }
-        Ok(rivals)
+        rivals
     }
 
     /// Whether two keys have the same secret, the same object or the same agent.

@@ -11,14 +11,13 @@ use crate::computers::devices::TrustLevel;
 use crate::computers::devices::enrolled::{DeviceRecord, devices_of};
 use crate::computers::edit::{AccessEdit, edit};
 use crate::computers::names::aliases;
-use crate::computers::{self, Computer, ComputerEvent, MachineRecord, reported_volumes};
+use crate::computers::{self, Access, Computer, ComputerEvent, keys_of, reported_volumes};
 use crate::context::{ApplyError, Context};
 use crate::enrolment;
 use crate::filing::copies;
 use crate::keys::KeyRecord;
-use crate::keys::rotation::keys_of;
 use crate::people::UserNames;
-use crate::state::{Row, RowsExt as _, StateExt as _};
+use crate::state::{Row, StateExt as _};
 use crate::ties::TieEvent;
 use crate::ties::account::Account;
 use crate::ties::assignments::Assignment;
@@ -53,14 +52,14 @@ pub(crate) fn apply(
     let machine = computers::machine(context.state, id)?;
     let machine = || machine.ok_or_else(|| Refusal::unknown_machine(id));
     match change {
-        MachineChange::AddUser(user) => add_user(context, &machine()?, user, None)?,
-        MachineChange::AddUserWithKey(user, key) => add_user(context, &machine()?, user, Some(*key))?,
-        MachineChange::RemoveUser(user) => remove_user(context, &machine()?, user)?,
+        MachineChange::AddUser(user) => add_user(context, &*machine()?, user, None)?,
+        MachineChange::AddUserWithKey(user, key) => add_user(context, &*machine()?, user, Some(*key))?,
+        MachineChange::RemoveUser(user) => remove_user(context, &*machine()?, user)?,
         MachineChange::AcceptDevice(device) => {
-            set_trust_level(context, &machine()?, *device, TrustLevel::Accepted)?
+            set_trust_level(context, &*machine()?, *device, TrustLevel::Accepted)?
         }
         MachineChange::RejectDevice(device) => {
-            set_trust_level(context, &machine()?, *device, TrustLevel::Rejected)?
+            set_trust_level(context, &*machine()?, *device, TrustLevel::Rejected)?
         }
         // This needs no stored computer, because a device may have enrolled and never checked in.
         MachineChange::Release => release(context, id)?,
@@ -71,17 +70,19 @@ pub(crate) fn apply(
 /// Ties `user` to `key`, or else to the newest key of each drive.
 fn add_user(
     context: &mut Context<'_>,
-    machine: &MachineRecord,
+    machine: &Computer,
     user: &UserName,
     key: Option<KeyId>,
 ) -> Result<(), ApplyError> {
     let (mut edit, account) =
-        (AccessEdit::without_caller(context, machine)?, Account::named(context.state, user)?);
+        (AccessEdit::without_caller(context, &machine.id)?, Account::named(context.state, user)?);
     let (access, id) = (&mut edit.access, &machine.id);
     check_can_have_user(access, &account)?;
     let keys = match key {
         Some(key) => access.keys_with_named(context.state, key, &account, context.at)??,
-        None => access.keys_to_assign(context.state, &reported_volumes(context, machine)?, &account)??,
+        None => {
+            access.keys_to_assign(context.state, &reported_volumes(context, &machine.id)?, &account)??
+        }
     };
     let is_assigned = access.current().any(|own| {
         let is_in_force = !own.is_resting && account.left_since(own).is_none();
@@ -99,7 +100,7 @@ fn add_user(
     Ok(())
 }
 
-fn check_can_have_user(computer: &Computer, account: &Account) -> Result<(), Refusal> {
+fn check_can_have_user(computer: &Access, account: &Account) -> Result<(), Refusal> {
     let (id, assigned) =
         (&computer.machine, computer.current().filter(|own| own.source.is_officer() && !account.is(own)));
     let why = if computer.life.retirement().is_some() || id.is_stand_in() {
@@ -123,19 +124,15 @@ fn check_can_have_user(computer: &Computer, account: &Account) -> Result<(), Ref
     Err(Refusal::Conflict(why))
 }
 
-fn remove_user(
-    context: &mut Context<'_>,
-    machine: &MachineRecord,
-    user: &UserName,
-) -> Result<(), ApplyError> {
+fn remove_user(context: &mut Context<'_>, machine: &Computer, user: &UserName) -> Result<(), ApplyError> {
     let (names, at) = (UserNames::in_force(context.state, user)?, context.at);
-    let access = Computer::read(context.state, &machine.id)?;
+    let access = &machine.access;
     if !access.current().any(|assignment| names.have(assignment)) {
         let why =
             format!("{user} is not a user of {0}. `strongroom machine show {0}` lists its users", machine.id);
         return Err(Refusal::NotFound(why).into());
     }
-    edit(context, machine, |access| {
+    edit(context, &machine.id, |access| {
         // A device knows which other names are the same account, even if nothing links them.
         let theirs = Vec::from_iter(
             access.current().filter(|own| names.have(own)).flat_map(Assignment::names).cloned(),
@@ -153,11 +150,11 @@ fn remove_user(
 
 pub(crate) fn set_trust_level(
     context: &mut Context<'_>,
-    machine: &MachineRecord,
+    machine: &Computer,
     id: DeviceId,
     standing: TrustLevel,
 ) -> Result<(), ApplyError> {
-    let (access, at) = (Computer::read(context.state, &machine.id)?, context.at);
+    let (access, at) = (&machine.access, context.at);
     let Some(device) = access.device(id) else {
         let why = format!(
             "no device {id} has checked in as {0}. `strongroom machine show {0}` lists its devices",
@@ -177,7 +174,7 @@ pub(crate) fn set_trust_level(
     let device_keys =
         keys.iter().map(|stored| &stored.key).filter(is_escrowed_by_device).map(|key| key.id).collect();
     let accepted = standing == TrustLevel::Accepted;
-    edit(context, machine, |access| {
+    edit(context, &machine.id, |access| {
         if accepted {
             access.promote_device(id, standing);
             // A device that was trusted only because it was the sole one is now demoted. One that has stopped checking
@@ -192,7 +189,7 @@ pub(crate) fn set_trust_level(
     })?;
     context.audit(ComputerEvent::DeviceSettled { machine: machine.id.clone(), device: id, accepted });
     if accepted {
-        others::reconsider(context, &context.state.required(&machine.id.row_key())?, id)?;
+        others::reconsider(context, &machine.id, id)?;
     }
     for enrolled in devices_of(context.state, &machine.id)?
         .into_iter()

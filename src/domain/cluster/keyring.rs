@@ -15,7 +15,7 @@ use crate::state::{RowsExt as _, StateExt as _};
 pub const KEYRING_MAX_BYTES: usize = 1 << 20;
 
 /// Gives the keyring a new data key. Stored keys stay sealed under the older ones until they are
-/// [resealed](super::reseal).
+/// [resealed](crate::reseal).
 pub(crate) fn rotate_keyring(context: &mut Context<'_>, keyring: &KeyringRecord) -> Result<(), ApplyError> {
     context.check_role_or_member(Operation::RotateKeyring, "rotate the data key")?;
     check_keyring(keyring)?;

@@ -3,7 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `members` | creates the cluster, and adds, moves and removes nodes |
-//! | `keyring`, `reseal` | replace the data key, and seal the stored keys under the new one |
+//! | `keyring` | replaces the data key |
 //! | `recipients` | the offline recipients, who can open the keyring without a node |
 //! | `feature_level` | raises the feature level |
 //! | `lineage` | the clusters that this one was restored from |
@@ -15,7 +15,6 @@ pub mod lineage;
 pub mod lookup;
 pub mod members;
 pub mod recipients;
-pub mod reseal;
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{ClusterId, ClusterName, KeyId, NodeId, Timestamp};

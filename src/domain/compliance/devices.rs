@@ -5,7 +5,7 @@ use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
 use super::findings::{Finding, findings_with_errors};
 use super::verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
-use crate::computers::Computer;
+use crate::computers::Access;
 use crate::computers::devices::agent_record::OtherReport;
 use crate::computers::reported::{DeviceError, StateAt};
 
@@ -14,7 +14,7 @@ use crate::computers::reported::{DeviceError, StateAt};
 pub(crate) fn judge(
     evidence: &Evidence<'_>,
     errors: &[DeviceError],
-    access: &Computer,
+    access: &Access,
     is_doubted: bool,
     other_reports: &[&OtherReport],
 ) -> (Verdict, Vec<Finding>) {
@@ -62,7 +62,7 @@ fn doubted(mut verdict: Verdict) -> Verdict {
 fn judge_one(
     evidence: &Evidence<'_>,
     errors: &[DeviceError],
-    access: &Computer,
+    access: &Access,
     device: Option<DeviceId>,
 ) -> (Verdict, Vec<Finding>) {
     // The key of another device's `C:` is not missing on this one.
@@ -76,7 +76,7 @@ fn judge_one(
     (verdict(&evidence), findings_with_errors(&evidence, errors))
 }
 
-fn unproved(access: &Computer, device: Option<DeviceId>) -> Option<Finding> {
+fn unproved(access: &Access, device: Option<DeviceId>) -> Option<Finding> {
     let finding = Finding { kind: FindingKind::KeyNotProved, volume: None, key_id: None, since: None };
     (!access.is_authoritative(device) && !access.is_rejected(device)).then_some(finding)
 }

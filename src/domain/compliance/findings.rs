@@ -9,10 +9,9 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::words::FindingKind;
 
 use super::verdict::{Evidence, is_longer_than};
-use crate::computers::Computer;
+use crate::computers::Access;
 use crate::computers::reported::DeviceError;
-use crate::keys::KeyRecord;
-use crate::keys::rotation::MachineKeyState;
+use crate::keys::{KeyRecord, StoredKey};
 
 /// A finding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -76,21 +75,18 @@ pub(crate) fn findings_with_errors(evidence: &Evidence<'_>, errors: &[DeviceErro
 }
 
 /// The findings about `keys` that need no report: those that an officer settles.
-pub fn findings_of_keys(access: Option<&Computer>, keys: &[MachineKeyState], at: Timestamp) -> Vec<Finding> {
+pub fn findings_of_keys(access: &Access, keys: &[StoredKey], at: Timestamp) -> Vec<Finding> {
     let all = || keys.iter().map(|known| &known.key);
     let mut found: Vec<(FindingKind, &KeyRecord)> = all()
         .filter(|key| key.state == KeyState::Disputed)
         .map(|key| (FindingKind::KeyDisputed, key))
         .collect();
-    if let Some(access) = access {
-        found.extend(access.unproved_keys(keys).into_iter().map(|key| (FindingKind::KeyNotProved, key)));
-        found.extend(
-            all().filter(|key| access.shared.contains(&key.id)).map(|key| (FindingKind::KeyShared, key)),
-        );
-        let current = access.current_keys(keys).map(|known| &known.key);
-        let on_clones = current.filter(|key| access.used_again(at).any(|id| id == key.id));
-        found.extend(on_clones.map(|key| (FindingKind::MachineCloned, key)));
-    }
+    found.extend(access.unproved_keys(keys).into_iter().map(|key| (FindingKind::KeyNotProved, key)));
+    found
+        .extend(all().filter(|key| access.shared.contains(&key.id)).map(|key| (FindingKind::KeyShared, key)));
+    let current = access.current_keys(keys).map(|known| &known.key);
+    let on_clones = current.filter(|key| access.used_again(at).any(|id| id == key.id));
+    found.extend(on_clones.map(|key| (FindingKind::MachineCloned, key)));
     let finding = |(kind, key): (FindingKind, &KeyRecord)| Finding {
         kind,
         volume: Some(key.volume.clone()),

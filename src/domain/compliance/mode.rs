@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_values::ids::{MachineId, real_domain};
+use strongroom_values::ids::{MachineId, Timestamp, real_domain};
 use strongroom_values::named;
 use strongroom_values::requirements::{DriveSetting, MayChange};
 use strongroom_values::secrets::SecretKind;
@@ -15,10 +15,9 @@ use strongroom_values::words::{MachineType, Protection, VolumeKind};
 use super::{CompliancePolicy, policy};
 use crate::compliance::groups::{GroupSettings, deciding_group};
 use crate::compliance::policy::asks_for_pin;
-use crate::computers::inventory::InventoryRecord;
 use crate::computers::reported::{ComplianceRecord, MachineReport, VolumeState};
 use crate::computers::{self, Computer};
-use crate::keys::rotation::{MachineKeyState, recent_keys_of};
+use crate::keys::{KEYS_PER_MACHINE_MAX, StoredKey};
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
 
@@ -71,36 +70,34 @@ impl ModeSubject {
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn read(rows: &dyn Rows, id: &MachineId, called: &MachineId) -> Result<Self, StateError> {
-        let (imported, access) = (computers::inventory(rows, id)?, computers::access(rows, id)?);
-        let subject = Self::listed(id, called, imported.as_ref(), access.as_ref());
+        let unknown = || Computer::first_heard_of(id.clone(), Timestamp::default()).into();
+        let computer = computers::machine(rows, id)?.unwrap_or_else(unknown);
+        let subject = Self::listed(&computer, called);
         if !subject.may_wait {
             return Ok(subject);
         }
-        let record = computers::compliance(rows, id)?;
-        Ok(subject.reported(record.as_ref(), Self::is_mac(&recent_keys_of(rows, id)?, record.as_ref())))
+        let record = computer.report.as_ref();
+        Ok(subject
+            .reported(record, Self::is_mac(&computer.unarchived_keys(rows, KEYS_PER_MACHINE_MAX)?, record)))
     }
 
     /// Whether the computer with these `keys` and this last report is a Mac.
-    pub(crate) fn is_mac(keys: &[MachineKeyState], record: Option<&ComplianceRecord>) -> bool {
+    pub(crate) fn is_mac(keys: &[StoredKey], record: Option<&ComplianceRecord>) -> bool {
         keys.iter().any(|known| known.key.kind == SecretKind::FilevaultRecovery)
             || record.is_some_and(|record| letters(&record.report.os).starts_with("macos"))
     }
 
     /// The computer as imports describe it.
-    pub(crate) fn listed(
-        id: &MachineId,
-        called: &MachineId,
-        imported: Option<&InventoryRecord>,
-        access: Option<&Computer>,
-    ) -> Self {
+    pub(crate) fn listed(computer: &Computer, called: &MachineId) -> Self {
+        let Computer { id, access, inventory, .. } = computer;
         // A computer that is joined only to Entra never gets an OU. An import lists it without a domain.
-        let is_outside_domains = imported.is_some_and(|record| {
-            [real_domain(&record.description.domain), id.parts().1, called.parts().1] == [""; 3]
+        let is_outside_domains = inventory.as_ref().is_some_and(|imported| {
+            [real_domain(&imported.domain), id.parts().1, called.parts().1] == [""; 3]
         });
         Self {
-            targets: PatternTargets::without_reports(id, imported, access),
-            is_retired: access.is_some_and(|access| access.life.retirement().is_some()),
-            may_wait: access.is_none_or(|access| access.unit.is_empty()) && !is_outside_domains,
+            targets: computer.targets(),
+            is_retired: access.life.retirement().is_some(),
+            may_wait: access.unit.is_empty() && !is_outside_domains,
         }
     }
 

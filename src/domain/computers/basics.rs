@@ -2,40 +2,38 @@
 
 use strongroom_values::ids::{MachineId, Timestamp, real_domain};
 
-use super::inventory::InventoryRecord;
 use super::names::{MachineName, NamedMachine, machines_of_host, reported_names, resolve};
 use super::need::names::may_give_domain;
 use super::reported::{LastContact, LastReport};
-use super::{Computer, MachineRecord, lookup, past};
+use super::{Computer, lookup, past};
+use crate::computers::UserMachine;
+use crate::computers::names::aliases;
 use crate::context::Context;
 use crate::import_log;
 use crate::import_log::totals::ImportNotes;
-use crate::state::{Row, StateError, StateExt as _};
+use crate::state::{Row, State, StateError, StateExt as _};
 
-/// Returns the `existing` record of a computer, or a new one that is first seen at `at`. The caller must write it.
-pub(crate) fn existing_or_new(
+/// Stores the computer `id` as first seen at `at`, unless it is known. Returns whether it is new.
+pub(crate) fn add_if_new(
     context: &mut Context<'_>,
-    existing: Option<MachineRecord>,
     id: &MachineId,
     at: Timestamp,
-) -> Result<MachineRecord, StateError> {
-    if let Some(existing) = existing {
-        return Ok(existing);
+) -> Result<bool, StateError> {
+    if lookup::is_known(context.state, id)? {
+        return Ok(false);
     }
     if import_log::current(context).is_some() {
         context.notes_mut::<ImportNotes>().added.insert(id.clone());
     }
-    // Record the order of arrival: the host name without a domain keeps resolving to the computer that had it first.
+    let mut computer = Computer::first_heard_of(id.clone(), at);
     if !id.parts().1.is_empty() {
-        let earlier_namesakes = machines_of_host(context.state, id.parts().0)?.len();
-        if earlier_namesakes > 0 {
-            context.state.put(&Computer { earlier_namesakes, ..Computer::none(id.clone()) });
-        }
+        computer.earlier_namesakes = machines_of_host(context.state, id.parts().0)?.len();
     }
     if let Some(name) = MachineName::of(id) {
         context.state.put_new(&name);
     }
-    Ok(MachineRecord::first_heard_of(id.clone(), at))
+    context.state.put(&computer);
+    Ok(true)
 }
 
 /// Resolves `name` to a computer's id, which is a new id if no computer has that name. `domain` is empty unless the
@@ -73,8 +71,7 @@ pub(crate) fn note_reported_name(
     // The device may still use the name that the import dropped, or the other way round.
     // If two devices of one record report in turn under different names, both names must stay in the index.
     let device = context.source.device();
-    let is_in_use = lookup::shared_access(context.state, machine)?
-        .is_some_and(|computer| computer.has_other_named(device, before));
+    let is_in_use = lookup::required(context.state, machine)?.access.has_other_named(device, before);
     if let Some(before) =
         MachineName::reported(machine, before).filter(|before| !is_in_use && !names.contains(before))
     {
@@ -90,48 +87,17 @@ pub(crate) fn note_domain(
     machine: &MachineId,
     domain: &str,
 ) -> Result<(), StateError> {
-    let inventory = lookup::inventory(context.state, machine)?;
-    let mut description = inventory.map(|inventory| inventory.description).unwrap_or_default();
+    let mut description = lookup::inventory(context.state, machine)?.unwrap_or_default();
     if real_domain(&description.domain).is_empty() && !real_domain(domain).is_empty() {
         domain.clone_into(&mut description.domain);
-        let record = InventoryRecord { machine: machine.clone(), description };
-        past::replace_inventory(context.state, machine, Some(&record), context.at)?;
+        past::replace_inventory(context.state, machine, Some(description), context.at)?;
     }
     Ok(())
 }
 
-/// Stores a check-in of a new or existing computer, with its last report. If nothing else has
-/// changed, only the small [`LastContact`] row is written.
-pub(crate) fn note_contact(
-    context: &mut Context<'_>,
-    existing: Option<MachineRecord>,
-    id: &MachineId,
-    last_report: Option<LastReport>,
-) -> Result<(), StateError> {
-    let is_known = existing.is_some();
-    note_machine(context, existing, id)?;
-    let contact = LastContact { machine: id.clone(), at: context.at, said: last_report };
-    if is_known {
-        context.state.put(&contact);
-    } else {
-        context.state.put_new(&contact);
-    }
-    Ok(())
-}
-
-/// Stores a new or existing computer without counting a check-in.
-pub(crate) fn note_machine(
-    context: &mut Context<'_>,
-    existing: Option<MachineRecord>,
-    id: &MachineId,
-) -> Result<(), StateError> {
-    let before = existing.clone();
-    let machine = existing_or_new(context, existing, id, context.at)?;
-
-    if before.as_ref() != Some(&machine) {
-        context.state.put(&machine);
-    }
-    Ok(())
+/// Stores a check-in of a known computer, with its last report.
+pub(crate) fn note_contact(context: &mut Context<'_>, id: &MachineId, said: Option<LastReport>) {
+    context.state.put(&LastContact { machine: id.clone(), at: context.at, said });
 }
 
 /// Clears the digest of the last report, so that the next report is stored in full even if it is unchanged.
@@ -145,5 +111,16 @@ pub(crate) fn ask_for_whole_report(context: &mut Context<'_>, id: &MachineId) ->
             said: Some(LastReport { digest: [0; 32], ..last_report }),
         });
     }
+    Ok(())
+}
+
+/// Deletes the row of a computer that has no keys, and the index rows that lead to it.
+pub(crate) fn delete(state: &mut dyn State, id: &MachineId) -> Result<(), StateError> {
+    let Computer { access, .. } = &*lookup::required(state, id)?;
+    for name in aliases::index_rows(state, id)?.into_iter().chain(aliases::name_rows(access)) {
+        state.delete::<MachineName>(&name.key());
+    }
+    access.indexed_users().values().for_each(|row| state.delete::<UserMachine>(&row.key()));
+    state.delete::<Computer>(&id.row_key());
     Ok(())
 }

@@ -9,7 +9,7 @@ use strongroom_rows::StateError;
 use strongroom_values::ids::{MachineId, RequestId, Timestamp, UserName};
 use uuid::Uuid;
 
-use super::Computer;
+use super::Access;
 use crate::import_log::undos::undone_among;
 use crate::keys::sources::CLAIMS_MAX;
 use crate::state::Rows;
@@ -107,7 +107,7 @@ pub(crate) fn user_hash(user: &UserName) -> Uuid {
     RequestId::derived(&[b"listed user", user.folded().as_bytes()]).0
 }
 
-impl Computer {
+impl Access {
     /// The computer's listings after adding `new`.
     pub(crate) fn listings_with(
         &self,

@@ -4,24 +4,29 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strongroom_values::ids::{MachineId, RequestId};
+use strongroom_values::inventory::Description;
 use strongroom_values::typed::lower;
 
 use super::exemption::Exemption;
-use super::inventory::InventoryRecord;
 use super::reported::history::CHANGES_MAX;
 use super::reported::{ComplianceChange, ComplianceRecord, LastContact, LastReport, VolumeReport};
-use super::{Computer, MachineRecord, UserMachine};
+use super::{Access, Computer, UserMachine};
 use crate::context::Context;
 use crate::state::{Rows, RowsExt as _, StateError};
 
-/// The machine with this id.
-pub fn machine(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
-    rows.row(id.as_str().as_bytes())
+/// The computer with this id.
+pub fn machine(rows: &dyn Rows, id: &MachineId) -> Result<Option<Arc<Computer>>, StateError> {
+    rows.shared(id.as_str().as_bytes())
 }
 
-/// Whether a machine has this id.
+/// The computer with this id, which must be known because another row refers to it.
+pub fn required(rows: &dyn Rows, id: &MachineId) -> Result<Arc<Computer>, StateError> {
+    rows.required_shared(id.as_str().as_bytes())
+}
+
+/// Whether a computer has this id.
 pub(crate) fn is_known(rows: &dyn Rows, id: &MachineId) -> Result<bool, StateError> {
-    Ok(rows.shared::<MachineRecord>(id.as_str().as_bytes())?.is_some())
+    Ok(machine(rows, id)?.is_some())
 }
 
 /// The first `limit` domains that users of machines have, in alphabetical order. This reads one row for each.
@@ -53,9 +58,11 @@ pub fn is_last_report(rows: &dyn Rows, machine: &MachineId, digest: &[u8; 32]) -
 }
 
 /// The last compliance report of a machine.
-pub fn compliance(rows: &dyn Rows, machine: &MachineId) -> Result<Option<ComplianceRecord>, StateError> {
-    let Some(record) = rows.row::<ComplianceRecord>(&machine.row_key())? else { return Ok(None) };
-    Ok(Some(record.with_times_of(last_report(rows, machine)?.as_ref())))
+pub fn compliance(rows: &dyn Rows, id: &MachineId) -> Result<Option<ComplianceRecord>, StateError> {
+    let Some(record) = machine(rows, id)?.and_then(|computer| computer.report.clone()) else {
+        return Ok(None);
+    };
+    Ok(Some(record.with_times_of(last_report(rows, id)?.as_ref())))
 }
 
 /// The changes of a machine's compliance state, the oldest first.
@@ -77,30 +84,25 @@ pub(crate) fn changes_until(
 }
 
 /// What imports say about a machine.
-pub fn inventory(rows: &dyn Rows, machine: &MachineId) -> Result<Option<InventoryRecord>, StateError> {
-    rows.row(machine.as_str().as_bytes())
+pub fn inventory(rows: &dyn Rows, id: &MachineId) -> Result<Option<Description>, StateError> {
+    Ok(machine(rows, id)?.and_then(|computer| computer.inventory.clone()))
 }
 
-/// A computer's row, if it has one. [`Computer::read`] returns an empty row instead of none.
-pub fn access(rows: &dyn Rows, id: &MachineId) -> Result<Option<Computer>, StateError> {
-    rows.row(id.as_str().as_bytes())
+/// The users, devices and names of a computer, if it is known.
+pub fn access(rows: &dyn Rows, id: &MachineId) -> Result<Option<Access>, StateError> {
+    Ok(machine(rows, id)?.map(|computer| computer.access.clone()))
 }
 
-/// As [`access`], for a caller that only looks at the row.
-pub(crate) fn shared_access(rows: &dyn Rows, id: &MachineId) -> Result<Option<Arc<Computer>>, StateError> {
-    rows.shared(id.as_str().as_bytes())
-}
-
-impl Computer {
-    /// The computer `machine`. It is empty if nothing is known about it.
+impl Access {
+    /// That of `machine`. It is empty if the computer is unknown.
     pub fn read(rows: &dyn Rows, machine: &MachineId) -> Result<Self, StateError> {
         Ok(access(rows, machine)?.unwrap_or_else(|| Self::none(machine.clone())))
     }
 }
 
 /// The record of the computer `id`, which is empty if the computer is unknown.
-pub(crate) fn access_of(context: &Context<'_>, id: &MachineId) -> Result<Computer, StateError> {
-    Computer::read(context.state, id)
+pub(crate) fn access_of(context: &Context<'_>, id: &MachineId) -> Result<Access, StateError> {
+    Access::read(context.state, id)
 }
 
 /// The exemption of a machine, if one was ever asked for.
@@ -108,25 +110,26 @@ pub fn exemption(rows: &dyn Rows, machine: &MachineId) -> Result<Option<Exemptio
     rows.row(&machine.row_key())
 }
 
-/// The source IDs of `machine` with the imports that support each: its [`Computer::source_imports`].
+/// The source IDs of the computer `id` with the imports that support each: its [`Access::source_imports`].
 pub(crate) fn stated_ids_of(
     rows: &dyn Rows,
-    machine: &MachineId,
+    id: &MachineId,
 ) -> Result<BTreeMap<MachineId, Vec<RequestId>>, StateError> {
-    Ok(shared_access(rows, machine)?.map(|computer| computer.source_imports.clone()).unwrap_or_default())
+    Ok(machine(rows, id)?.map(|computer| computer.access.source_imports.clone()).unwrap_or_default())
 }
 
-/// The source IDs among the former ids of `machine`, the oldest first.
-pub(crate) fn source_ids_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<MachineId>, StateError> {
-    let access = shared_access(rows, machine)?;
-    Ok(access.iter().flat_map(|access| &access.former_ids).filter(|id| id.is_source_id()).cloned().collect())
+/// The source IDs among the former ids of the computer `id`, the oldest first.
+pub(crate) fn source_ids_of(rows: &dyn Rows, id: &MachineId) -> Result<Vec<MachineId>, StateError> {
+    let computer = machine(rows, id)?;
+    let former = computer.iter().flat_map(|computer| &computer.access.former_ids);
+    Ok(former.filter(|id| id.is_source_id()).cloned().collect())
 }
 
-/// The volumes in the last report of the device.
+/// The volumes in the last report of the computer `id`.
 pub(crate) fn reported_volumes(
     context: &Context<'_>,
-    machine: &MachineRecord,
+    id: &MachineId,
 ) -> Result<Vec<VolumeReport>, StateError> {
-    let report = compliance(context.state, &machine.id)?;
-    Ok(report.map_or_else(Vec::new, |record| record.report.volumes))
+    let computer = required(context.state, id)?;
+    Ok(computer.report.as_ref().map_or_else(Vec::new, |record| record.report.volumes.clone()))
 }

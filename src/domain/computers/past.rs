@@ -1,25 +1,25 @@
 //! What was true of a computer before it changed, for reports of a past time.
 //!
-//! The rows of a computer hold the present. Whoever replaces a [`Fact`] in them stores the old value here, with the time of
+//! The row of a computer holds the present. Whoever replaces a [`Fact`] in it stores the old value here, with the time of
 //! the change. So the value at a past time is that of the first later row, or else the present one, and a computer that has
 //! never changed has no rows.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{MachineId, Timestamp, UserName};
+use strongroom_values::inventory::Description;
 use strongroom_values::tally::DAY_MS;
 
 use super::devices::Sender;
 use super::devices::agent_record::{AgentRecord, Doubt, OtherReport};
 use super::exemption::Exemption;
-use super::inventory::InventoryRecord;
 use super::life::{Loss, Retirement};
-use super::reported::ComplianceRecord;
 use super::reported::history::HISTORY_MAX_DAYS;
-use super::{Computer, MachineRecord};
-use crate::policy::patterns::PatternTargets;
-use crate::state::keyed::KeyedRow as _;
+use super::{Access, Computer, change};
 use crate::state::rows::{joined, row, terminated};
 use crate::state::{Row as _, Rows, RowsExt as _, State, StateError, StateExt as _};
+use crate::ties::assignments::Assignment;
 
 /// Most values of one kind that are kept for one day. After that, the value is unknown until the last change of that day.
 pub const CHANGES_PER_DAY_MAX: usize = 16;
@@ -161,7 +161,7 @@ pub fn note(
     fact: Fact,
     until: Timestamp,
 ) -> Result<(), StateError> {
-    if state.shared::<MachineRecord>(&machine.row_key())?.is_none_or(|known| known.first_seen >= until) {
+    if state.shared::<Computer>(&machine.row_key())?.is_none_or(|known| known.first_seen >= until) {
         return Ok(());
     }
     let mut row = FormerFact { machine: machine.clone(), kind: fact.kind(), until, fact: Some(fact) };
@@ -207,7 +207,7 @@ fn drop_oldest(state: &mut dyn State, rows: &[FormerFact], is_full: bool, now: T
 /// Stores what an edit of the row `before` has replaced, apart from the users.
 pub(crate) fn note_access(
     state: &mut dyn State,
-    (before, after): (&Computer, &Computer),
+    (before, after): (&Access, &Access),
     now: Timestamp,
 ) -> Result<(), StateError> {
     let had_report = before.reporter.is_some() || before.sender != Sender::default();
@@ -224,6 +224,7 @@ pub(crate) fn note_access(
 /// Stores what an edit of the row `before` has replaced.
 pub(crate) fn note_agent(
     state: &mut dyn State,
+    id: &MachineId,
     (before, after): (&AgentRecord, &AgentRecord),
     now: Timestamp,
 ) -> Result<(), StateError> {
@@ -235,44 +236,31 @@ pub(crate) fn note_agent(
         .filter(|old| old.until.is_some() && after.doubt.is_some_and(|new| new.since != old.since));
     let replaced =
         [doubt.map(Fact::Doubt), (!is_same).then(|| Fact::OtherReports(before.other_reports.clone()))];
-    replaced.into_iter().flatten().try_for_each(|fact| note(state, &after.machine, fact, now))
+    replaced.into_iter().flatten().try_for_each(|fact| note(state, id, fact, now))
 }
 
-/// Replaces or deletes the imported description of `machine`, and stores the names that it had.
+/// Replaces or deletes the imported description of a computer, and stores the names that it had.
 pub(crate) fn replace_inventory(
     state: &mut dyn State,
-    machine: &MachineId,
-    new: Option<&InventoryRecord>,
+    id: &MachineId,
+    new: Option<Description>,
     now: Timestamp,
 ) -> Result<(), StateError> {
-    let before = names(state, machine)?;
-    if before != PatternTargets::without_reports(machine, new, None).machine_names {
-        note(state, machine, Fact::Names(before), now)?;
-    }
-    match new {
-        Some(new) => state.put(new),
-        None => state.delete::<InventoryRecord>(&machine.row_key()),
-    }
-    Ok(())
-}
-
-/// The names of `machine` that groups are compared with.
-pub(crate) fn names(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<String>, StateError> {
-    let inventory = rows.shared::<InventoryRecord>(&machine.row_key())?;
-    Ok(PatternTargets::without_reports(machine, inventory.as_deref(), None).machine_names)
+    let (before, after) = change(state, id, |computer| {
+        let before = computer.grouped_names();
+        computer.inventory = new;
+        (before, computer.grouped_names())
+    })?;
+    if before == after { Ok(()) } else { note(state, id, Fact::Names(before), now) }
 }
 
 /// Gives `into` the losses of `from`, which is merged into it, its exemptions if `into` has none, and its facts of the time
 /// before `into` was known. Its reports of that time are judged by those.
-pub(crate) fn join(
-    state: &mut dyn State,
-    from: &MachineRecord,
-    into: &MachineRecord,
-) -> Result<(), StateError> {
+pub(crate) fn join(state: &mut dyn State, from: &Computer, into: &Computer) -> Result<(), StateError> {
     let has_exemption = state.shared::<Exemption>(&into.id.row_key())?.is_some();
     let (mut past, until) = (MachinePast::read(state, &from.id)?, into.first_seen);
     let mut last = Vec::new();
-    for present in if from.first_seen < until { reported_facts(state, from)? } else { Vec::new() } {
+    for present in if from.first_seen < until { reported_facts(from) } else { Vec::new() } {
         let kind = present.kind();
         let just_before = Timestamp(until.0 - 1);
         let fact = past.at(kind, Some(just_before)).map_or(Some(present), |row| row.fact.clone());
@@ -288,23 +276,20 @@ pub(crate) fn join(
     Ok(())
 }
 
-/// The present facts by which the reports of `machine` are judged; none if it has sent no report.
-fn reported_facts(rows: &dyn Rows, machine: &MachineRecord) -> Result<Vec<Fact>, StateError> {
-    let key = machine.id.row_key();
-    let Some(record) = rows.row::<ComplianceRecord>(&key)? else { return Ok(Vec::new()) };
-    let access = rows.row::<Computer>(&key)?.unwrap_or_else(|| Computer::none(machine.id.clone()));
-    let (doubt, others) =
-        AgentRecord::read(rows, &key)?.map(|agent| (agent.doubt, agent.other_reports)).unwrap_or_default();
+/// The present facts by which the reports of `computer` are judged; none if it has sent no report.
+fn reported_facts(computer: &Computer) -> Vec<Fact> {
+    let Computer { access, report: Some(record), agent, .. } = computer else { return Vec::new() };
+    let AgentRecord { doubt, other_reports, .. } = agent.clone().unwrap_or_default();
     let mut facts = vec![
-        Fact::Users(Users::of(machine, Some(&access))),
-        Fact::Names(names(rows, &machine.id)?),
+        Fact::Users(Users::of(access)),
+        Fact::Names(computer.grouped_names()),
         Fact::Sender(access.sender),
-        Fact::Unit(access.unit),
+        Fact::Unit(access.unit.clone()),
         Fact::OwnAgent(record.report.is_from_own_agent()),
-        Fact::OtherReports(others),
+        Fact::OtherReports(other_reports),
     ];
     facts.extend(doubt.map(Fact::Doubt));
-    Ok(facts)
+    facts
 }
 
 /// Removes `names` from the former users of `machine`. Returns whether it had one of them.
@@ -361,11 +346,12 @@ impl FactKind {
 }
 
 impl Users {
-    /// The present users of `machine`, whose stored row is `access`.
-    pub fn of(machine: &MachineRecord, access: Option<&Computer>) -> Self {
-        let mut others = machine.user_names(access);
-        others.truncate(others.len() - machine.users.len());
-        Self { shown: machine.users.clone(), others }
+    /// The present users of a computer.
+    pub fn of(access: &Access) -> Self {
+        let shown = access.users();
+        let mut seen = BTreeSet::from_iter(shown.iter().map(UserName::folded));
+        let names = access.current().flat_map(Assignment::names);
+        Self { others: names.filter(|user| seen.insert(user.folded())).cloned().collect(), shown }
     }
 
     /// Every name by which they are found.

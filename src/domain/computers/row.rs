@@ -1,212 +1,204 @@
-//! [`Computer`], the main row of a computer.
+//! [`Computer`], the one row that says what a computer is now.
+//!
+//! Whatever would let that row grow without a bound, or changes far more often than the rest, lies beside it:
+//!
+//! | beside the row | why |
+//! |---|---|
+//! | [keys](super::keys::stored) that are replaced, large or too many | a computer may have thousands |
+//! | the [history](super::reported::history) of its reports, and its [past](super::past) | they grow with time |
+//! | its [last contact](super::reported::LastContact) | an unchanged check-in writes nothing else |
+//! | its [exemption](super::exemption) | few computers have one, and officers list them all |
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp};
-use strongroom_values::words::TpmState;
-use uuid::Uuid;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::inventory::Description;
 
-use super::devices::installations::{Installation, LockedKey, host_of};
-use super::devices::system_volume::SystemVolume;
-use super::devices::{KnownDevice, Sender};
-use super::life::MachineLife;
-use super::listings::{Listing, Stated};
-use super::need::{FormerUser, WaitingTime};
+use super::Access;
+use super::devices::agent_record::AgentRecord;
+use super::keys::stored::KEYS_IN_ROW_MAX;
+use super::reported::ComplianceRecord;
+use crate::keys::StoredKey;
 use crate::state::rows::row;
-use crate::ties::assignments::{Assignment, Assignments, Imports};
+use crate::state::{RowsExt as _, State, StateError, StateExt as _, record};
 
-/// Most former ids that are remembered for a computer; the oldest is forgotten first.
-pub(crate) const FORMER_IDS_MAX: usize = 8;
-/// Most source ids that one computer keeps among its former ids. Entra creates a new one for each installation, and
-/// those must not push out the other former ids.
-pub(crate) const SOURCE_IDS_MAX: usize = FORMER_IDS_MAX / 2;
-/// Most keys of one computer whose objects are remembered. The oldest is forgotten first.
-pub const OBJECT_KEYS_MAX: usize = 256;
+/// More than a key in the row takes, with the longest names.
+const KEY_MAX_BYTES: usize = 2_048;
 
-/// The users, devices and names of a computer, and what imports have concluded about it. A computer without any has no row.
+/// A computer. Over time, several [devices](super::devices) may call under its name.
+///
+/// It is stored as its id, its keys, and the other fields. The parts of the row do not repeat the id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Computer {
-    /// The computer.
-    pub machine: MachineId,
-    /// Its users, and their ties to its keys.
-    pub assignments: Assignments,
-    /// The devices that have contacted the cluster under its name, the most recent caller last. A caller whose
-    /// certificate was issued by hand is not listed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub devices: Vec<KnownDevice>,
-    /// Keys that were salvaged, or escrowed by a device that was not authoritative. They may belong to another disk, so
-    /// they verify no device.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub withheld: Vec<KeyId>,
-    /// The sender of the stored compliance report, and when the users in its reports were last recorded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reporter: Option<(Option<DeviceId>, Timestamp)>,
-    /// The system volume, as last reported.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub system_volume: Option<SystemVolume>,
-    /// For each imported key, the ID that its source has for the computer.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub object_keys: Vec<ObjectKey>,
-    /// Keys that have left the computer without a rotation, for example with a replaced disk.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub closed_keys: Vec<KeyId>,
-    /// The names that devices and imports have given it, the newest last.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub names: Vec<String>,
-    /// The names that devices have given it while they were not authoritative. Only approval rules use them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub claimed_names: Vec<String>,
-    /// Its serial number.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub serial: Option<MachineId>,
+    /// Its stable id.
+    #[serde(skip, default = "MachineId::none")]
+    pub id: MachineId,
+    /// The keys that are [stored](super::keys::stored) in this row. [`keys_of`](super::keys_of) also has the others.
+    #[serde(skip)]
+    pub keys: Vec<StoredKey>,
+    /// How many further keys it has, not counting the archived ones.
+    pub keys_apart: usize,
+    /// When it was first heard of, or first imported.
+    pub first_seen: Timestamp,
+    /// Its users with their ties, its devices and its names.
+    pub access: Access,
     /// How many computers had the same host name before this one. A name without a domain keeps meaning the first.
     pub earlier_namesakes: usize,
-    /// The ids that it had before a rename or a merge.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub former_ids: Vec<MachineId>,
-    /// The computer that is being merged into this one. If that one is lost or requires approval, so does this one.
+    /// Since when a rotation is due: one of its keys was revealed, and its device has not replaced that key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub absorbing: Option<MachineId>,
-    /// The imports that have named it. [`UNRECORDED`](crate::keys::sources::UNRECORDED) stands for whatever knew it before.
-    pub imports: Imports,
-    /// Imported keys whose secrets an authoritative device has sent.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub confirmed: Vec<KeyId>,
-    /// Keys whose secrets are in use on another computer too.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub shared: Vec<KeyId>,
-    /// Keys that a device has used after they were replaced, and when it last did.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub used_again: Vec<(KeyId, Timestamp)>,
-    /// Its retirement and its loss.
-    pub life: MachineLife,
-    /// The state of its TPM, as last received.
-    pub tpm: TpmState,
-    /// Its OU, from the last import that gave one, such as `corp.example/Sites/Berlin`; may be empty.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub unit: String,
-    /// Its former OUs that required approval when it left them. Only approval rules use them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub former_units: Vec<String>,
-    /// Whether the sender of the stored report is revoked.
-    #[serde(default)]
-    pub sender: Sender,
-    /// One for each known device, and one for all callers whose certificates were issued by hand.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub installations: Vec<Installation>,
-    /// The keys of the drives that were locked when they were last reported.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub locked: Vec<LockedKey>,
-    /// The serial number that imports know, if a device has reported another since, as after a mainboard replacement.
+    pub rotation_owed_since: Option<Timestamp>,
+    /// The newest value that an import has given for each field. It names a computer before its device reports, and
+    /// never replaces what the device has reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub listed_serial: Option<MachineId>,
-    /// The approval patterns that matched users whom the computer has since forgotten.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub former_users: Vec<FormerUser>,
-    /// The approval patterns that match the names or OUs that imports have given the computer. They apply to the keys
-    /// that were imported in that period, even if the name itself still awaits approval.
+    pub inventory: Option<Description>,
+    /// Its newest report, with the times of when that was written. [`compliance`](super::compliance) has the later ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub imported_needs: Option<(WaitingTime, Vec<String>)>,
-    /// The first imports that stated each source id. The id is removed when all of them are undone; an id without an
-    /// entry here is permanent. An id that the computer no longer has stays here as long as its keys do.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub source_imports: BTreeMap<MachineId, Vec<RequestId>>,
-    /// The import that gave the computer its OU.
+    pub report: Option<ComplianceRecord>,
+    /// What is known of its agent and its recoveries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unit_import: Option<RequestId>,
-    /// The Entra devices that imports have listed under the computer's name.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub listings: Vec<Stated<Listing>>,
-}
-
-/// A source has listed a key under its own ID for the computer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectKey {
-    /// The key.
-    pub key: KeyId,
-    /// That ID.
-    pub object: Uuid,
-    /// The first import that has said so. Undoing it takes the statement back, until another import repeats it.
-    pub import: RequestId,
+    pub agent: Option<AgentRecord>,
+    /// When the last day began on which keys of it were archived, and how many were.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived: Option<(Timestamp, usize)>,
 }
 
 impl Computer {
-    /// The row of a computer about which nothing is known.
-    pub fn none(machine: MachineId) -> Self {
+    /// A computer that is heard of for the first time.
+    pub fn first_heard_of(id: MachineId, at: Timestamp) -> Self {
         Self {
-            machine,
-            assignments: Assignments::default(),
-            devices: Vec::new(),
-            withheld: Vec::new(),
-            reporter: None,
-            system_volume: None,
-            object_keys: Vec::new(),
-            closed_keys: Vec::new(),
-            names: Vec::new(),
-            claimed_names: Vec::new(),
-            serial: None,
+            access: Access::none(id.clone()),
+            id,
+            keys: Vec::new(),
+            keys_apart: 0,
+            first_seen: at,
             earlier_namesakes: 0,
-            former_ids: Vec::new(),
-            absorbing: None,
-            imports: Imports::default(),
-            confirmed: Vec::new(),
-            shared: Vec::new(),
-            used_again: Vec::new(),
-            life: MachineLife::default(),
-            tpm: TpmState::Unknown,
-            unit: String::new(),
-            former_units: Vec::new(),
-            sender: Sender::default(),
-            installations: Vec::new(),
-            locked: Vec::new(),
-            listed_serial: None,
-            former_users: Vec::new(),
-            imported_needs: None,
-            source_imports: BTreeMap::new(),
-            unit_import: None,
-            listings: Vec::new(),
+            rotation_owed_since: None,
+            inventory: None,
+            report: None,
+            agent: None,
+            archived: None,
         }
     }
 
-    /// The assignments that have not ended.
-    pub fn current(&self) -> impl Iterator<Item = &Assignment> {
-        self.assignments.iter().filter(|assignment| assignment.end.is_none())
-    }
-
-    pub(crate) fn installation(&self, device: Option<DeviceId>) -> Option<&Installation> {
-        self.installations.iter().find(|installation| installation.device == device)
-    }
-
-    /// The installation of `device`, which is added if it is new.
-    pub fn installation_mut(&mut self, device: Option<DeviceId>) -> &mut Installation {
-        let index = self.installations.iter().position(|entry| entry.device == device).unwrap_or_else(|| {
-            self.installations.push(Installation { device, ..Installation::default() });
-            self.installations.len() - 1
-        });
-        &mut self.installations[index]
-    }
-
-    /// Whether a device other than `device` reports the host name `name`.
-    pub(crate) fn has_other_named(&self, device: Option<DeviceId>, name: &str) -> bool {
-        let (name, mut others) =
-            (host_of(name), self.installations.iter().filter(|other| other.device != device));
-        device.is_some() && !name.is_empty() && others.any(|other| other.name == name)
-    }
-
-    pub(crate) fn locked(&self, key: KeyId) -> Option<&LockedKey> {
-        self.locked.iter().find(|locked| locked.key_id == key)
-    }
-
-    /// Whether undoing `import` changes its OU or its source ids.
-    pub fn labels_rest_on(&self, import: RequestId) -> bool {
-        self.supporting_imports().any(|supporter| supporter == import)
-    }
-
-    /// The imports that support the computer's OU and source ids.
-    pub(crate) fn supporting_imports(&self) -> impl Iterator<Item = RequestId> {
-        self.source_imports.values().flatten().chain(&self.unit_import).copied()
+    /// The keys that can be read in an encoded row, which may be damaged anywhere behind its id.
+    pub fn keys_in(encoded: &[u8]) -> Vec<StoredKey> {
+        let Ok((id,)) = record::decode_start(encoded) else { return Vec::new() };
+        let search = |_| {
+            let front = &encoded[..encoded.len().min(KEYS_IN_ROW_MAX * KEY_MAX_BYTES)];
+            let key_at = |at: usize| record::decode_start(&[&[record::VERSION], &front[at..]].concat()).ok();
+            (0..front.len()).filter_map(key_at).collect()
+        };
+        with_machine(record::decode_start(encoded).map_or_else(search, |(_, keys): (MachineId, _)| keys), &id)
     }
 }
 
-row!(Computer, Access, |access| access.machine.row_key(), of machine);
+/// Applies `edit` to the row of the known computer `id`. Rules never write back a copy of the row, because the steps of a
+/// command change different parts of it in turn.
+///
+/// # Errors
+/// [`StateError`] if the storage fails, or the computer is unknown.
+pub fn change<T>(
+    state: &mut dyn State,
+    id: &MachineId,
+    edit: impl FnOnce(&mut Computer) -> T,
+) -> Result<T, StateError> {
+    let stored: Arc<Computer> = state.required_shared(&id.row_key())?;
+    let mut computer = Computer::clone(&stored);
+    let result = edit(&mut computer);
+    if computer != *stored {
+        state.put(&computer);
+    }
+    Ok(result)
+}
+
+#[derive(Serialize)]
+struct WrittenFields<'a>(#[serde(with = "Computer")] &'a Computer);
+
+#[derive(Deserialize)]
+struct ReadFields(#[serde(with = "Computer")] Computer);
+
+impl Serialize for Computer {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.id, &self.keys, WrittenFields(self)).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Computer {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (id, keys, ReadFields(mut fields)): (MachineId, _, _) = Deserialize::deserialize(deserializer)?;
+        fields.access.machine = id.clone();
+        Ok(Self { keys: with_machine(keys, &id), id, ..fields })
+    }
+}
+
+fn with_machine(mut keys: Vec<StoredKey>, id: &MachineId) -> Vec<StoredKey> {
+    keys.iter_mut().for_each(|stored| stored.key.machine = id.clone());
+    keys
+}
+
+row!(Computer, Computer, |computer| computer.id.row_key(), of id);
+
+#[cfg(test)]
+mod tests {
+    use strongroom_values::ids::Role;
+
+    use super::*;
+    use crate::computers::keys::stored::KeyApart;
+    use crate::computers::{key_of, recent_keys_of, required};
+    use crate::dispatch::Action;
+    use crate::escrow::Escrow;
+    use crate::filing::rotation::ConfirmKey;
+    use crate::testing::{TestReplica, escrow, machine};
+
+    fn with_keys(count: usize) -> TestReplica {
+        let mut replica = TestReplica::new();
+        (1..=count as u128)
+            .for_each(|number| drop(replica.apply(Role::Importer, Action::Escrow(escrow(number)))));
+        replica
+    }
+
+    /// The numbers of the keys in the row, and of those apart.
+    fn places(replica: &TestReplica) -> [Vec<u128>; 2] {
+        let apart = replica.state.all::<KeyApart>().unwrap().into_iter().map(|apart| apart.stored).collect();
+        let places = [required(&replica.state, &machine()).unwrap().keys.clone(), apart];
+        assert_eq!(recent_keys_of(&replica.state, &machine()).unwrap().len(), places.concat().len());
+        assert!(places.concat().iter().all(|own| key_of(&replica.state, own.key.id).unwrap() == *own));
+        places.map(|keys| keys.iter().map(|stored| stored.key.id.0.as_u128()).collect())
+    }
+
+    #[test]
+    fn the_row_holds_a_few_small_keys_in_use() {
+        assert_eq!(places(&with_keys(KEYS_IN_ROW_MAX + 1)), [Vec::from_iter(1..=8), vec![9]]);
+
+        let mut replica = with_keys(1);
+        let with_package =
+            Escrow { sealed_package: Some(escrow(2).sealed), volume: "D:".parse().unwrap(), ..escrow(2) };
+        replica.apply(Role::Importer, Action::Escrow(with_package));
+        replica.apply(Role::Importer, Action::EscrowPending(escrow(3)));
+        assert_eq!(places(&replica), [vec![1, 3], vec![2]]);
+        replica.apply(
+            Role::Importer,
+            Action::ConfirmKey(ConfirmKey { machine: machine(), key_id: escrow(3).key_id }),
+        );
+        assert_eq!(places(&replica), [vec![3], vec![2, 1]]);
+    }
+
+    #[test]
+    fn the_row_has_the_id_once_and_damage_costs_only_the_key_that_it_hits() {
+        let computer = required(&with_keys(3).state, &machine()).unwrap();
+        let encoded = record::encode(&*computer);
+        let id = machine().row_key();
+        assert_eq!(encoded.windows(id.len()).filter(|bytes| *bytes == id).count(), 1);
+        assert_eq!(record::decode::<Computer>(&encoded).unwrap(), *computer);
+
+        // Behind the version, the start of the list, the id and the start of the keys.
+        for at in id.len() + 4..encoded.len() {
+            let mut damaged = encoded.clone();
+            damaged[at] ^= 0xff;
+            let intact = Computer::keys_in(&damaged).iter().filter(|key| computer.keys.contains(key)).count();
+            assert!(intact >= 2, "byte {at} costs more than one key");
+        }
+    }
+}

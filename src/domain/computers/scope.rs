@@ -218,6 +218,6 @@ pub fn unit_awaits_undo(rows: &dyn Rows, machine: &MachineId) -> Result<bool, St
     if Decision::read(rows, &key_of_any_lost_undo())?.is_none() {
         return Ok(false);
     }
-    let import = lookup::shared_access(rows, machine)?.and_then(|computer| computer.unit_import);
+    let import = lookup::machine(rows, machine)?.and_then(|computer| computer.access.unit_import);
     Ok(import.map(|import| lost_undo(rows, import)).transpose()?.flatten().is_some())
 }

@@ -1,24 +1,25 @@
 //! Applies an officer's corrections, such as renaming a computer, moving a key or undoing an import.
 
+use std::sync::Arc;
+
 use strongroom_values::ids::{Invalid, KeyId, MachineId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
 
 use super::{Correction, erase};
 use crate::callers::Operation;
-use crate::computers::edit::{AccessEdit, edit, edit_id};
+use crate::computers::edit::{AccessEdit, edit};
 use crate::computers::keys::in_use;
 use crate::computers::life::{self, RetiredBy};
 use crate::computers::names::{NamedMachine, resolve};
-use crate::computers::{self, MachineRecord, access_of, basics};
+use crate::computers::{self, Computer, access_of, basics, keys_of, recent_keys_of};
 use crate::context::{ApplyError, Context};
 use crate::filing::refile::{self, REFILED_PER_ENTRY_MAX, Verdict};
 use crate::filing::{KeyEvent, claims, copies, misfiled};
 use crate::imports::undo;
-use crate::keys::rotation::{keys_of, recent_keys_of};
+use crate::keys::KeyRecord;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{self, KeyRecord};
 use crate::naming::merge;
 use crate::policy::reason::check_reason;
 
@@ -57,8 +58,8 @@ pub(crate) fn apply(context: &mut Context<'_>, correction: &Correction) -> Resul
             life::commands::mark_lost(context, edit, reason, *at)
         })?,
         Correction::Reactivate { machine } => change_machine(context, machine, life::commands::reactivate)?,
-        Correction::Rotate { machine } => rotate(context, &known_machine(context, machine)?)?,
-        Correction::Purge { machine } => erase::purge(context, &known_machine(context, machine)?)?,
+        Correction::Rotate { machine } => rotate(context, &*known_machine(context, machine)?)?,
+        Correction::Purge { machine } => erase::purge(context, &*known_machine(context, machine)?)?,
         // These two take several commands, and repeating one changes nothing, so their requests are not remembered.
         Correction::Forget { name, machines } => return erase::forget(context, name, machines),
         Correction::UndoImport { .. } => {}
@@ -86,12 +87,12 @@ fn check(correction: &Correction) -> Result<(), Invalid> {
     if count <= REFILED_PER_ENTRY_MAX { Ok(()) } else { Err(too_many()) }
 }
 
-fn known_machine(context: &Context<'_>, id: &MachineId) -> Result<MachineRecord, ApplyError> {
+fn known_machine(context: &Context<'_>, id: &MachineId) -> Result<Arc<Computer>, ApplyError> {
     Ok(computers::machine(context.state, id)?.ok_or_else(|| Refusal::unknown_machine(id))?)
 }
 
 fn stored_key(context: &Context<'_>, id: KeyId) -> Result<KeyRecord, ApplyError> {
-    Ok(keys::key(context.state, id)?.ok_or_else(|| Refusal::unknown_key(id))?)
+    Ok(computers::key(context.state, id)?.ok_or_else(|| Refusal::unknown_key(id))?)
 }
 
 fn change_machine(
@@ -99,7 +100,7 @@ fn change_machine(
     id: &MachineId,
     change: impl FnOnce(&mut Context<'_>, &mut AccessEdit) -> Result<(), ApplyError>,
 ) -> Result<(), ApplyError> {
-    let mut edit = AccessEdit::without_caller(context, &known_machine(context, id)?)?;
+    let mut edit = AccessEdit::without_caller(context, &known_machine(context, id)?.id)?;
     change(context, &mut edit)?;
     Ok(edit.finish(context)?)
 }
@@ -155,7 +156,7 @@ fn move_key(context: &mut Context<'_>, key: &KeyRecord, to: &MachineId) -> Resul
     let moved = refile::move_to_place(context, key, KeyPlace { key_id: key.id, machine, volume })?;
     claims::confirm_by_officer(context, &moved)?;
     for copy in copies {
-        edit_id(context, &moved.machine, |access| access.copy_proofs(&copy, moved.id))?;
+        edit(context, &moved.machine, |access| access.copy_proofs(&copy, moved.id))?;
         refile::change_state(
             context,
             copy.id,
@@ -172,7 +173,7 @@ fn restore(context: &mut Context<'_>, mut key: KeyRecord) -> Result<(), ApplyErr
         return restore_withheld(context, key);
     }
     if let Some(id) = KeySources::read(context.state, key.id)?.stands_for {
-        if let Some(holder) = keys::key(context.state, id)? {
+        if let Some(holder) = computers::key(context.state, id)? {
             let loser = refile::free_id(context, &holder, Some(&key))?;
             refile::change_state(
                 context,
@@ -187,13 +188,13 @@ fn restore(context: &mut Context<'_>, mut key: KeyRecord) -> Result<(), ApplyErr
     }
     claims::confirm_by_officer(context, &key)?;
     misfiled::settle(context, &key)?;
-    edit(context, &known_machine(context, &key.machine)?, |access| access.release_if_without_sender(key.id))?;
+    edit(context, &key.machine, |access| access.release_if_without_sender(key.id))?;
     Ok(refile::change_state(context, key.id, Verdict::InUse, "")?)
 }
 
 /// Accepts a key that is already in use. This only has an effect if the key is withheld or [misfiled].
 fn restore_withheld(context: &mut Context<'_>, key: KeyRecord) -> Result<(), ApplyError> {
-    let mut edit = AccessEdit::without_caller(context, &known_machine(context, &key.machine)?)?;
+    let mut edit = AccessEdit::without_caller(context, &key.machine)?;
     let (key_id, machine, state) = (key.id, key.machine.clone(), key.state);
     let was_misfiled = in_use::is_misfiled(context.state, key_id)?;
     if edit.access.release_if_without_sender(key_id) || was_misfiled {
@@ -216,7 +217,7 @@ fn restore_withheld(context: &mut Context<'_>, key: KeyRecord) -> Result<(), App
 }
 
 /// Requests a rotation by marking the computer's current keys as revealed, which every agent version understands.
-fn rotate(context: &mut Context<'_>, machine: &MachineRecord) -> Result<(), ApplyError> {
+fn rotate(context: &mut Context<'_>, machine: &Computer) -> Result<(), ApplyError> {
     let (access, keys) = (access_of(context, &machine.id)?, keys_of(context.state, &machine.id)?);
     let to_rotate: Vec<KeyId> = access.current_keys(&keys).map(|current| current.key.id).collect();
     if to_rotate.is_empty() {

@@ -10,22 +10,20 @@ use crate::approvals::{Request, RequestedAction, endings, is_on};
 use crate::audit::decisions::Subject;
 use crate::compliance::upload;
 use crate::computers::devices::enrolled::{DeviceRecord, devices_of};
-use crate::computers::edit::{AccessEdit, edit, indexed_users};
+use crate::computers::edit::{AccessEdit, edit};
 use crate::computers::exemption::Exemption;
 use crate::computers::keys::in_use;
-use crate::computers::names::MachineName;
-use crate::computers::names::aliases::{self, forget_description};
-use crate::computers::reported::ComplianceRecord;
-use crate::computers::{self, Computer, ComputerEvent, MachineRecord, UserMachine, basics, past};
+use crate::computers::{self, Access, Computer, ComputerEvent, basics, first_keys_of, past};
 use crate::context::{ApplyError, Context};
 use crate::directory::accounts;
 use crate::filing::{copies, refile};
-use crate::keys::rotation::first_keys_of;
+use crate::keys::KEYS_PER_MACHINE_MAX;
+use crate::keys::past::KeyPast;
 use crate::keys::sources::KeySources;
-use crate::keys::{self, KEYS_PER_MACHINE_MAX};
 use crate::people::invitations::revoke;
 use crate::people::{self, Person, PersonEvent, UserNames, departures};
 use crate::policy::document::Policy;
+use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row, Rows, RowsExt as _, StateError, StateExt as _};
 use crate::{enrolment, policy};
 
@@ -35,8 +33,8 @@ const PURGED_PER_ENTRY_MAX: usize = 256;
 pub const PURGE_DAYS_MIN: u32 = 7;
 
 /// Records the first officer's request to purge a computer, or deletes the computer once the request is approved.
-pub(crate) fn purge(context: &mut Context<'_>, machine: &MachineRecord) -> Result<(), ApplyError> {
-    let access = Computer::read(context.state, &machine.id)?;
+pub(crate) fn purge(context: &mut Context<'_>, machine: &Computer) -> Result<(), ApplyError> {
+    let access = &machine.access;
     let (id, life) = (&machine.id, &access.life);
     let days = purge_days(context.state, &*policy::in_force(context.state)?)?;
     let why = match life.purge_from(days) {
@@ -80,9 +78,9 @@ pub(crate) fn purge(context: &mut Context<'_>, machine: &MachineRecord) -> Resul
         delete(context, machine, consent.first())?;
         return Ok(consent.use_up(context)?);
     }
-    if purge_asked_by(context.state, &access, context.at)?.is_none() {
+    if purge_asked_by(context.state, access, context.at)?.is_none() {
         let request = (by.clone(), context.at);
-        edit(context, machine, |access| access.life.purge_request = Some(request))?;
+        edit(context, &machine.id, |access| access.life.purge_request = Some(request))?;
         context.audit(ComputerEvent::PurgeRequested { machine: id.clone() });
     }
     consent::request_mandatory_approval(context, action)?;
@@ -94,7 +92,7 @@ pub(crate) fn purge(context: &mut Context<'_>, machine: &MachineRecord) -> Resul
 fn hand_over_ids(context: &mut Context<'_>, machine: &MachineId) -> Result<(), ApplyError> {
     for key in first_keys_of(context.state, machine, PURGED_PER_ENTRY_MAX)? {
         for rival in KeySources::read(context.state, key.id)?.rivals {
-            if let Some(rival) = keys::key(context.state, rival)?
+            if let Some(rival) = computers::key(context.state, rival)?
                 .filter(|rival| rival.state == KeyState::Disputed && rival.machine != *machine)
             {
                 // The rival stays disputed, because nobody has confirmed that it is correct.
@@ -106,12 +104,12 @@ fn hand_over_ids(context: &mut Context<'_>, machine: &MachineId) -> Result<(), A
     Ok(())
 }
 
-fn delete(context: &mut Context<'_>, machine: &MachineRecord, asked_by: &Identity) -> Result<(), ApplyError> {
+fn delete(context: &mut Context<'_>, machine: &Computer, asked_by: &Identity) -> Result<(), ApplyError> {
     let (id, keys) = (&machine.id, first_keys_of(context.state, &machine.id, PURGED_PER_ENTRY_MAX)?);
     for key in &keys {
         let KeySources { rivals, .. } = KeySources::read(context.state, key.id)?;
-        refile::detach_from_machine(context, key)?;
-        refile::delete_rows(context, key.id);
+        refile::remove(context, key.id)?;
+        KeyPast::delete(context.state, &key.id.row_key());
         in_use::clear(context.state, key.id)?;
         // The id may go to another secret while a reveal of this one can still be repeated.
         context.state.put(&KeySources {
@@ -135,18 +133,9 @@ fn delete(context: &mut Context<'_>, machine: &MachineRecord, asked_by: &Identit
         enrolment::commands::revoke_device(context, device)?;
         context.state.delete::<DeviceRecord>(&row);
     }
-    let mut access = Computer::read(context.state, &machine.id)?;
-    aliases::index_rows(context.state, id)?
-        .iter()
-        .for_each(|name| context.state.delete::<MachineName>(&name.key()));
-    forget_description(context, &mut access)?;
     upload::delete(context, id)?;
-    for user in indexed_users(context.state, machine)?.values() {
-        context.state.delete::<UserMachine>(&UserMachine::row_key(user, id));
-    }
     context.state.delete::<Exemption>(&id.row_key());
-    context.state.delete::<Computer>(&id.row_key());
-    context.state.delete::<MachineRecord>(&id.row_key());
+    basics::delete(context.state, id)?;
     Ok(())
 }
 
@@ -186,7 +175,7 @@ pub(crate) fn forget_on(
     let mut changed = 0;
     for id in machines {
         let Some(machine) = computers::machine(context.state, id)? else { continue };
-        let mut edit = AccessEdit::without_caller(context, &machine)?;
+        let mut edit = AccessEdit::without_caller(context, id)?;
         let mut is_named = edit.access.mentions(names);
         // A device knows which other names are the same account, even if nothing links them.
         let erased = edit.access.assignments.extract_if(.., |own| own.is_called(names));
@@ -194,12 +183,14 @@ pub(crate) fn forget_on(
             Vec::from_iter(erased.flat_map(|own| own.other_names.into_iter().chain([own.user])));
         all_names.extend_from_slice(names);
         let names = &all_names;
-        let record = context.state.row::<ComplianceRecord>(&id.row_key())?;
-        if let Some(mut record) =
-            record.filter(|record| record.report.users.iter().any(|user| names.contains(user)))
+
+        if let Some(mut record) = machine
+            .report
+            .clone()
+            .filter(|record| record.report.users.iter().any(|user| names.contains(user)))
         {
             record.report.users.retain(|user| !names.contains(user));
-            context.state.put(&record);
+            computers::change(context.state, id, |computer| computer.report = Some(record))?;
             basics::ask_for_whole_report(context, id)?;
             is_named = true;
         }
@@ -213,7 +204,7 @@ pub(crate) fn forget_on(
 /// The officer whose request to purge the computer is open at the time `at`.
 pub fn purge_asked_by(
     rows: &dyn Rows,
-    access: &Computer,
+    access: &Access,
     at: Timestamp,
 ) -> Result<Option<Identity>, StateError> {
     let marked = access.life.purge_asked_by(at);

@@ -4,7 +4,7 @@
 use strongroom_values::ids::{Timestamp, UserName};
 
 use super::names::may_link;
-use crate::computers::edit::edit_id;
+use crate::computers::edit::edit;
 use crate::computers::{MACHINES_PER_ENTRY_MAX, UserMachine};
 use crate::context::{ApplyError, Context};
 use crate::people::accounts::ImportedAccount;
@@ -58,7 +58,7 @@ pub(super) fn free_former_names(
             return Ok(false);
         }
         for row in machines {
-            edit_id(context, &row.machine, |computer| {
+            edit(context, &row.machine, |computer| {
                 computer.assignments.rename_user(&row.user, current_name, until)
             })?;
         }

@@ -11,8 +11,8 @@ use crate::approvals::{self, endings};
 use crate::callers::Operation;
 use crate::callers::reason::EndCause;
 use crate::compliance::exemptions;
-use crate::computers::edit::edit_id;
-use crate::computers::{Computer, UserMachine};
+use crate::computers::edit::edit;
+use crate::computers::{Access, UserMachine};
 use crate::context::{ApplyError, Context, check_count};
 use crate::import_log::ImportOutcome;
 use crate::import_log::limit::{ChangePermit, LINK_WAITS, USER_CHANGES_PER_DAY, other_change};
@@ -135,8 +135,8 @@ fn end_assignments(
             && let Some(row) = context.state.rows::<UserMachine>(&prefix, after.as_deref(), 1)?.pop()
         {
             after = Some(row.key());
-            machines += usize::from(Computer::read(context.state, &row.machine)?.current().any(is_changed));
-            edit_id(context, &row.machine, |access| {
+            machines += usize::from(Access::read(context.state, &row.machine)?.current().any(is_changed));
+            edit(context, &row.machine, |access| {
                 for own in access.assignments.current_mut().filter(|own| is_changed(own)) {
                     if keeps_machines {
                         own.sid = None;

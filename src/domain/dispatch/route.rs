@@ -8,7 +8,7 @@ use crate::approvals::switch;
 use crate::backups::commands::BackupAction;
 use crate::backups::{self, recover};
 use crate::cluster::members::{self, AdmitNode, RemoveNode};
-use crate::cluster::{feature_level, keyring, recipients, reseal};
+use crate::cluster::{feature_level, keyring, recipients};
 use crate::compliance::rules::FormerPolicy;
 use crate::compliance::upload::{self, agents};
 use crate::compliance::{self, exemptions, set_policy};
@@ -27,7 +27,7 @@ use crate::reveals::{Reveal, approver, many};
 use crate::salvage::{self, repeat};
 use crate::ties::suspension;
 use crate::trail::expiry;
-use crate::{access, corrections, denials, enrolment, notify, policy, revocation};
+use crate::{access, corrections, denials, enrolment, notify, policy, reseal, revocation};
 
 pub(super) fn apply(context: &mut Context<'_>, action: &Action) -> Result<Reply, ApplyError> {
     let done = |()| Reply::Done;

@@ -8,31 +8,35 @@ use strongroom_values::limits::TEXT_MAX_BYTES;
 use strongroom_values::tally::DAY_MS;
 use uuid::Uuid;
 
-use super::{Action, Reply, *};
+use super::*;
+use super::{Action, Reply};
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::callers::denial::DENIALS_PER_HOUR_MAX;
 use crate::callers::source::SOURCE_ADDRESS_MAX_BYTES;
 use crate::compliance::upload::{COMPLIANCE_BATCH_MAX, Contact, UploadOutcome};
 use crate::computers::reported::MachineReport;
 use crate::computers::reported::history::CHANGES_MAX;
-use crate::computers::{self, MACHINES_PER_ENTRY_MAX, MachineRecord, USERS_PER_MACHINE_MAX};
+use crate::computers::{
+    self, Computer, MACHINES_PER_ENTRY_MAX, USERS_PER_MACHINE_MAX, add_key, all_keys_of, change_key,
+};
 use crate::context::requests::REQUESTS_MAX;
 use crate::filing::rotation::ConfirmKey;
 use crate::import_log::ImportOutcome;
-use crate::keys::rotation::all_keys_of;
-use crate::keys::{self, FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
+use crate::keys::{FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::policy::commands::SetPolicy;
 use crate::policy::reason::{REASON_MAX_BYTES, check_reason};
 use crate::reveals::{Reveal, RevealEvent};
 use crate::search::find::{FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, Query};
 use crate::state::{Row as _, StateExt as _, Table};
-use crate::testing::{self, TestReplica, apply, command, escrow, machine, plain, report, reveal};
+use crate::testing::{
+    self, TestReplica, apply, command, escrow, machine, plain, report, reveal, use_up_archive,
+};
 use crate::trail::{AuditEvent, AuditRecord};
 use crate::{approvals, audit, search};
 
 /// How many keys of the machine an escrow looks at.
 fn looked_at(replica: &TestReplica) -> usize {
-    replica.state.count(Table::MachineKey)
+    computers::required(&replica.state, &machine()).unwrap().key_count()
 }
 
 #[test]
@@ -66,30 +70,25 @@ fn a_machine_that_confirms_nothing_has_room_until_it_keeps_too_many_within_a_day
     let mut replica = TestReplica::new();
     replica.apply(Role::Importer, Action::Escrow(escrow(1)));
     fill(&mut replica, KEYS_PER_MACHINE_MAX);
-    let mut keep = |number: u128, at: u64, given_way: &[u64]| {
-        for number in given_way {
-            let (machine, key_id) = (machine(), KeyId(Uuid::from_u128(1)));
-            replica.state.put(&OlderKey { machine, number: *number, key_id, at: Timestamp(1) });
-        }
+    use_up_archive(&mut replica.state, Timestamp(1));
+    let mut keep = |number: u128, at: u64| {
         let reply = replica.apply_at(Role::Importer, Timestamp(at), Action::Escrow(escrow(number)));
         (reply, looked_at(&replica))
     };
     let most = KEYS_PER_MACHINE_MAX as u128;
-    // As many as give way within a day have done so.
-    let (refused, _) = keep(most + 1, 2, &[1, 4_096]);
+    let (refused, _) = keep(most + 1, 2);
     assert!(matches!(refused, Reply::Refused(Refusal::Conflict(why)) if why.contains("1024 keys")));
-    let (kept, looked_at) = keep(most + 1, DAY_MS + 1, &[]);
+    let (kept, looked_at) = keep(most + 1, DAY_MS + 1);
     assert!(matches!(kept, Reply::Escrowed(kept) if !kept.already_escrowed), "the day is over");
     assert_eq!(looked_at, KEYS_PER_MACHINE_MAX * 3 / 4 + 1, "the oldest gave way");
 }
 
 /// Gives the machine, which has one key, `count` of them.
 fn fill(replica: &mut TestReplica, count: usize) {
-    let key = keys::key(&replica.state, KeyId(Uuid::from_u128(1))).unwrap().unwrap();
+    let key = computers::key(&replica.state, KeyId(Uuid::from_u128(1))).unwrap().unwrap();
     for number in 2..=count as u128 {
         let id = KeyId(Uuid::from_u128(number));
-        replica.state.put(&KeyRecord { id, ..key.clone() });
-        replica.state.put(&MachineKey { machine: machine(), key_id: id, fingerprint: key.fingerprint });
+        add_key(&mut replica.state, KeyRecord { id, ..key.clone() }.into(), false).unwrap();
     }
 }
 
@@ -101,15 +100,7 @@ fn a_machine_with_the_most_keys_gets_no_other_but_keeps_answering_for_those_it_h
     fill(&mut replica, KEYS_PER_MACHINE_MAX - 1);
     let last = replica.apply(Role::Importer, Action::Escrow(escrow(most)));
     assert!(matches!(last, Reply::Escrowed(_)));
-    // As many as give way within a day have done so.
-    for number in [1, 4_096] {
-        replica.state.put(&OlderKey {
-            machine: machine(),
-            number,
-            key_id: escrow(1).key_id,
-            at: Timestamp(1),
-        });
-    }
+    use_up_archive(&mut replica.state, Timestamp(1));
     let before = replica.state.clone();
     let reply = replica.apply(Role::Importer, Action::Escrow(escrow(most + 1)));
     assert!(matches!(reply, Reply::Refused(Refusal::Conflict(why)) if why.contains("1024 keys")));
@@ -164,9 +155,10 @@ fn the_oldest_remembered_request_is_forgotten_and_the_others_are_not() {
 fn a_search_that_matches_nothing_ends_and_says_that_it_did_not_look_at_everything() {
     let mut replica = TestReplica::new();
     replica.apply(Role::Importer, Action::Escrow(escrow(0)));
-    let key: KeyRecord = keys::key(&replica.state, KeyId(Uuid::nil())).unwrap().unwrap();
+    let key: KeyRecord = computers::key(&replica.state, KeyId(Uuid::nil())).unwrap().unwrap();
     for number in 1..=FIND_ROWS_MAX as u128 {
-        replica.state.put(&KeyRecord { id: KeyId(Uuid::from_u128(number)), ..key.clone() });
+        let copy = KeyRecord { id: KeyId(Uuid::from_u128(number)), ..key.clone() };
+        add_key(&mut replica.state, copy.into(), true).unwrap();
     }
     let query = Query {
         key_id_prefix: Some("00000000".parse().unwrap()),
@@ -183,10 +175,9 @@ fn a_retired_or_pending_key_stays_so_when_it_is_revealed() {
         let mut replica = TestReplica::new();
         replica.apply(Role::Importer, Action::Escrow(escrow(1)));
         let id = KeyId(Uuid::from_u128(1));
-        let key = keys::key(&replica.state, id).unwrap().unwrap();
-        replica.state.put(&KeyRecord { state, ..key });
+        change_key(&mut replica.state, id, |stored| stored.key.state = state).unwrap();
         assert!(matches!(replica.apply(Role::HelpdeskAdvanced, reveal()), Reply::Revealed(_)));
-        assert_eq!(keys::key(&replica.state, id).unwrap().unwrap().state, state);
+        assert_eq!(computers::key(&replica.state, id).unwrap().unwrap().state, state);
     }
 }
 
@@ -194,13 +185,13 @@ fn a_retired_or_pending_key_stays_so_when_it_is_revealed() {
 fn a_replica_that_lost_a_row_stops_instead_of_answering() {
     let mut replica = TestReplica::new();
     replica.apply(Role::Importer, Action::Escrow(escrow(1)));
-    replica.state.delete::<MachineRecord>(&machine().row_key());
+    replica.state.delete::<Computer>(&machine().row_key());
     let before = replica.state.clone();
     let position = LogPosition { term: 1, index: 9 };
     for action in [reveal(), Action::Escrow(escrow(1))] {
         let role = if matches!(action, Action::Reveal(_)) { Role::HelpdeskAdvanced } else { Role::Importer };
         let error = apply(&mut replica.state, position, &command(9, role, action)).unwrap_err();
-        assert!(error.to_string().contains("table Machine has no row 50432d30303031"), "{error}");
+        assert!(error.to_string().contains("has no row 50432d30303031"), "{error}");
         assert_eq!(replica.state, before);
     }
 }
@@ -287,7 +278,7 @@ fn an_import_forgets_no_user_that_a_device_named() {
     let import = vec![named(&[r"CORP\x", r"CORP\y", &known, r"CORP\z"])];
     let reply = replica.apply(Role::Importer, Action::ImportMachines(plain(import.clone())));
     assert_eq!(reply, Reply::MachinesImported(vec![ImportOutcome::Noted]));
-    let users = computers::machine(&replica.state, &machine()).unwrap().unwrap().users;
+    let users = computers::machine(&replica.state, &machine()).unwrap().unwrap().access.users();
     assert_eq!((users.len(), replica.state.count(Table::UserMachine)), (65, 65));
     assert!((2..USERS_PER_MACHINE_MAX).all(|number| users.contains(&user(number).parse().unwrap())));
     let reply = replica.apply(Role::Importer, Action::ImportMachines(plain(import)));

@@ -7,8 +7,8 @@ use crate::approvals::switch::Control;
 use crate::audit::Event;
 use crate::callers::source::Source;
 use crate::cluster::ClusterRecord;
+use crate::computers::Access;
 use crate::computers::edit::AccessEdit;
-use crate::computers::{Computer, MachineRecord};
 use crate::context::ApplyError;
 use crate::imports::preview::{self, ForeseenRow};
 use crate::reveals::{Reveal, record};
@@ -69,17 +69,16 @@ pub fn keep_key(
     Ok(())
 }
 
-/// Stores `computer`, together with the rows that follow from it, as a change at the time `at` would. Nothing is audited.
-pub fn store_computer(
+/// Stores `access`, together with the rows that follow from it, as a change at the time `at` would. Nothing is audited.
+pub fn store_access(
     state: &mut dyn State,
     (at, position): (Timestamp, LogPosition),
-    machine: &MachineRecord,
-    computer: Computer,
+    access: Access,
 ) -> Result<(), StateError> {
     let command = of_node(state, Source::new(0, ""), at)?;
     let mut context = command.context(state, position)?;
-    let mut edit = AccessEdit::without_caller(&context, machine)?;
-    edit.access = computer;
+    let mut edit = AccessEdit::without_caller(&context, &access.machine)?;
+    edit.access = access;
     edit.finish(&mut context)?;
     debug_assert_eq!(context.heads, context.heads_before);
     Ok(())

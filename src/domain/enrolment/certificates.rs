@@ -132,10 +132,9 @@ pub(crate) fn enrol(
     store(context, device, is_newest && !was_revoked && possible_duplicate.is_none())?;
     // The same key pair may have reported before, when it was enrolled with a key that has been revoked since.
     if let Some(existing) = existing
-        && computers::access(context.state, &existing.id)?
-            .is_some_and(|access| access.sender.device == Some(id))
+        && existing.access.sender.device == Some(id)
     {
-        edit::edit(context, &existing, |access| access.sender.device = None)?;
+        edit::edit(context, &existing.id, |access| access.sender.device = None)?;
     }
     context.audit(event);
     Ok(())

@@ -1,6 +1,8 @@
 //! Creates and revokes enrolment keys, and enrols and revokes devices. [`enrolment`](crate::computers::devices::enrolled) explains
 //! the reasons for the rules.
 
+use std::sync::Arc;
+
 use data_encoding::HEXLOWER;
 use strongroom_values::certificates::PublicKeyHash;
 use strongroom_values::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Timestamp};
@@ -17,7 +19,7 @@ use crate::computers::devices::enrolled::{
 use crate::computers::edit::edit;
 use crate::computers::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
 use crate::computers::reported::contact::is_contact_due;
-use crate::computers::{self, MachineRecord};
+use crate::computers::{self, Computer};
 use crate::context::{ApplyError, Context};
 use crate::enrolment::EnrolmentEvent;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
@@ -140,7 +142,7 @@ fn revoke(context: &mut Context<'_>, machine: &MachineId) -> Result<(), ApplyErr
 pub(crate) fn revoke_device(context: &mut Context<'_>, device: DeviceRecord) -> Result<(), StateError> {
     if let Some(machine) = machine_of(context, &device)? {
         let (id, at) = (Some(device.id()), context.at);
-        edit(context, &machine, |access| {
+        edit(context, &machine.id, |access| {
             access.assignments.end(at, EndCause::DeviceGone, |assignment| assignment.source.device() == id);
             access.note_revoked(device.id());
             access.request_volume_check();
@@ -170,7 +172,7 @@ pub(crate) fn store(
 pub(super) fn machine_of(
     context: &Context<'_>,
     device: &DeviceRecord,
-) -> Result<Option<MachineRecord>, StateError> {
+) -> Result<Option<Arc<Computer>>, StateError> {
     computers::machine(context.state, &resolve(context.state, &device.machine, "")?.id())
 }
 
@@ -191,7 +193,7 @@ fn enrol(
     register(context, key, machine, public_key)?;
     // The same key pair may already have checked in under this name.
     if let Some(existing) = computers::machine(context.state, &resolve(context.state, machine, "")?.id())? {
-        edit(context, &existing, |access| {
+        edit(context, &existing.id, |access| {
             access.note_enrolled(DeviceId::of(public_key), is_for_one_machine)
         })?;
     }

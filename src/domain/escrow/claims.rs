@@ -3,7 +3,7 @@
 use strongroom_values::ids::{KeyId, MachineId};
 
 use super::Offer;
-use crate::computers::{self, access_of};
+use crate::computers::{self, access_of, key_of};
 use crate::context::{ApplyError, Context};
 use crate::filing::claims::keep_first_place;
 use crate::filing::copies;
@@ -12,7 +12,7 @@ use crate::import_log::{self, limit, log};
 use crate::keys::KeyRecord;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{KeyClaim, KeySources, Withdrawal};
-use crate::state::{RowsExt as _, StateError, StateExt as _};
+use crate::state::{StateError, StateExt as _};
 
 /// Whether the computer is unknown, or known only from the current import.
 pub(crate) fn is_new_machine(context: &Context<'_>, id: &MachineId) -> Result<bool, StateError> {
@@ -74,7 +74,7 @@ pub(crate) fn revive(
 ) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, id)?;
     if offer.import.is_some() {
-        sources.claim(claim_of(context, offer, &context.state.required(&id.row_key())?));
+        sources.claim(claim_of(context, offer, &key_of(context.state, id)?.key));
         context.state.put(&sources);
     }
     refile::change_state(context, id, verdict, "it was sent again")

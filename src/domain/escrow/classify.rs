@@ -5,12 +5,13 @@ use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::package_bytes;
 
 use super::{Escrow, Offer};
+use crate::computers;
+use crate::computers::lookup::is_known;
 use crate::computers::names::{NamedMachine, resolve};
-use crate::computers::{self, MachineRecord};
 use crate::context::{ApplyError, Context};
 use crate::filing::copies;
 use crate::keys::sources::{KeySources, SecretRecord};
-use crate::keys::{self, KeyRecord, KeyringRecord, MachineKey};
+use crate::keys::{KeyRecord, KeyringRecord};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateError};
 
@@ -18,16 +19,15 @@ use crate::state::{RowsExt as _, StateError};
 pub(super) enum Case {
     /// No key has the escrow's id, and the computer does not have the secret for this volume.
     New {
-        machine: Option<MachineRecord>,
         /// The computer's keys that have the same secret.
-        copies: Vec<MachineKey>,
+        copies: Vec<KeyRecord>,
     },
     /// The key is already stored, and the reply is made from the stored key.
     Repeated(KeyRecord),
     /// The key is already stored, and the escrow adds its key package or a better name for its volume.
     Completes(KeyRecord),
     /// The computer is stored under another name, or the escrow adds its domain.
-    Readdressed { machine: Option<MachineRecord>, holder: Option<KeyRecord> },
+    Readdressed { holder: Option<KeyRecord> },
     /// Other keys have the same secret or id. [`disputes`](super::disputes) decides about those keys first.
     Overlaps { secret: SecretRecord, holder: Option<KeyRecord> },
     /// A different key has the escrow's id, and keeps that id.
@@ -39,8 +39,10 @@ pub(super) enum Case {
 /// Classifies `offer`. The *holder* is the stored key that has the offered id.
 pub(super) fn classify(context: &Context<'_>, offer: &Offer<'_>) -> Result<Case, StateError> {
     let escrow = offer.escrow;
-    let (holder, secret) =
-        (keys::key(context.state, escrow.key_id)?, SecretRecord::read(context.state, escrow.fingerprint)?);
+    let (holder, secret) = (
+        computers::key(context.state, escrow.key_id)?,
+        SecretRecord::read(context.state, escrow.fingerprint)?,
+    );
     if offer.import.is_some()
         && (secret.is_purged() || (holder.is_none() && is_purged_copy(context, escrow.key_id, &secret)?))
     {
@@ -74,34 +76,28 @@ pub(super) fn without_disputes(
     {
         return Ok(case);
     }
-    let machine = computers::machine(context.state, &escrow.machine)?;
-    if machine.is_none() || !offer.domain.is_empty() {
+    if !is_known(context.state, &escrow.machine)? || !offer.domain.is_empty() {
         let named = resolve(context.state, &escrow.machine, offer.domain)?;
         if matches!(named, NamedMachine::OfNewDomain(_)) || named.id() != escrow.machine {
-            return Ok(Case::Readdressed { machine, holder });
+            return Ok(Case::Readdressed { holder });
         }
     }
-    classify_on_machine(context, escrow, machine, holder)
+    classify_on_machine(context, escrow, holder)
 }
 
-/// Classifies an escrow that is sealed for the name under which its `machine` is stored.
+/// Classifies an escrow that is sealed for the name under which its computer is stored.
 pub(super) fn classify_on_machine(
     context: &Context<'_>,
     escrow: &Escrow,
-    machine: Option<MachineRecord>,
     holder: Option<KeyRecord>,
 ) -> Result<Case, StateError> {
-    // An unknown computer has no keys. That is the common case in a rollout, and needs no index lookup.
-    let copies = match machine {
-        Some(_) => copies::unarchived_on(context, &escrow.machine, escrow.fingerprint)?,
-        None => Vec::new(),
-    };
+    let copies = copies::unarchived_on(context, &escrow.machine, escrow.fingerprint)?;
     if !escrow.key_id_given
-        && let Some(same) = find_same_key(context, &copies, escrow)?
+        && let Some(same) = find_same_key(&copies, escrow)
     {
         return Ok(Case::Repeated(same));
     }
-    let Some(holder) = holder else { return Ok(Case::New { machine, copies }) };
+    let Some(holder) = holder else { return Ok(Case::New { copies }) };
     if let Some(case) = classify_by_id(&holder, escrow).filter(|_| is_replaced(&holder, escrow)) {
         return Ok(case);
     }
@@ -126,22 +122,11 @@ pub(super) fn classify_by_id(holder: &KeyRecord, escrow: &Escrow) -> Option<Case
 /// Finds the computer's key that the escrow repeats under another id. If several keys match, the oldest is chosen, so
 /// that a retry gets the same reply whatever was stored meanwhile. Retired keys, such as one whose derived id was
 /// replaced, come last.
-fn find_same_key(
-    context: &Context<'_>,
-    keys: &[MachineKey],
-    escrow: &Escrow,
-) -> Result<Option<KeyRecord>, StateError> {
+fn find_same_key(copies: &[KeyRecord], escrow: &Escrow) -> Option<KeyRecord> {
     let is_of_volume = |volume: &VolumeId| volume.is_same(&escrow.volume) || volume.is_of_directory();
-    let rank = |key: &KeyRecord| (key.state == KeyState::Retired, key.position);
-    let mut oldest: Option<KeyRecord> = None;
-    for row in keys.iter().filter(|row| row.fingerprint == escrow.fingerprint) {
-        let key: KeyRecord = context.state.required(&row.key_id.row_key())?;
-        let is_earlier = oldest.as_ref().is_none_or(|oldest| rank(&key) < rank(oldest));
-        if is_earlier && has_package(&key, escrow) && key.kind == escrow.kind && is_of_volume(&key.volume) {
-            oldest = Some(key);
-        }
-    }
-    Ok(oldest)
+    let is_same =
+        |key: &&KeyRecord| has_package(key, escrow) && key.kind == escrow.kind && is_of_volume(&key.volume);
+    copies.iter().filter(is_same).min_by_key(|key| (key.state == KeyState::Retired, key.position)).cloned()
 }
 
 /// Fails if the escrow is sealed under an old data key. That answer is not remembered, because

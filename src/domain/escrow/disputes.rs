@@ -27,14 +27,13 @@ use super::{Escrow, Offer, claims};
 use crate::approvals;
 use crate::audit::decisions::Subject;
 use crate::computers::keys::{in_use, shared};
-use crate::computers::{self, Computer, access_of};
+use crate::computers::{self, Access, access_of, first_keys_of, recent_keys_of};
 use crate::context::{ApplyError, Context};
 use crate::filing::{copies, misfiled};
 use crate::import_log::limit::ChangePermit;
-use crate::keys::rotation::{first_keys_of, recent_keys_of};
+use crate::keys::KeyRecord;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
-use crate::keys::{self, KeyRecord};
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::state::{Rows, StateError};
 
 /// What happens to a copy of the offered secret that is stored under another computer.
 #[expect(clippy::large_enum_variant, reason = "it is executed at once, and never stored")]
@@ -190,7 +189,7 @@ pub(super) fn describe_rename(machine: &MachineId) -> String {
 fn is_other_record(
     context: &Context<'_>,
     copy: &KeyRecord,
-    other: &Computer,
+    other: &Access,
     machine: &MachineId,
 ) -> Result<bool, StateError> {
     let access = access_of(context, machine)?;
@@ -214,7 +213,7 @@ fn is_other_record(
 pub(super) fn classify_own(context: &Context<'_>, offer: &Offer<'_>) -> Result<OwnCase, ApplyError> {
     let escrow = offer.escrow;
     let (local_copies, holder) =
-        (copies_on_machine(context, escrow)?, keys::key(context.state, escrow.key_id)?);
+        (copies_on_machine(context, escrow)?, computers::key(context.state, escrow.key_id)?);
     let same_key = match &holder {
         Some(holder) if escrow.key_id_given => is_same(holder, escrow).then(|| holder.clone()),
         _ => find_under_other_id(context, offer, local_copies.clone())?,
@@ -234,9 +233,7 @@ pub(super) fn copies_on_machine(
     context: &Context<'_>,
     escrow: &Escrow,
 ) -> Result<Vec<KeyRecord>, StateError> {
-    let listed = copies::unarchived_on(context, &escrow.machine, escrow.fingerprint)?;
-    let keys = listed.iter().map(|row| context.state.required(&row.key_id.row_key()));
-    let mut copies: Vec<KeyRecord> = keys.collect::<Result<_, _>>()?;
+    let mut copies = copies::unarchived_on(context, &escrow.machine, escrow.fingerprint)?;
     copies.retain(|key| key.kind == escrow.kind);
     copies.order_by_key(|key| {
         (key.state.is_disputed_or_withdrawn(), key.state == KeyState::Retired, key.position)
@@ -411,7 +408,7 @@ pub(super) fn overruled_by(context: &Context<'_>, offer: &Offer<'_>) -> Result<V
     }
     let (escrow, mut overruled) = (offer.escrow, Vec::<KeyRecord>::new());
     let secret = SecretRecord::read(context.state, escrow.fingerprint)?;
-    let holder = keys::key(context.state, escrow.key_id)?.filter(|key| !is_same(key, escrow));
+    let holder = computers::key(context.state, escrow.key_id)?.filter(|key| !is_same(key, escrow));
     // Marking a drive as removable also takes its key away from the users.
     let mut local_copies =
         if escrow.volume.is_removable() { copies_on_machine(context, escrow)? } else { Vec::new() };

@@ -8,21 +8,19 @@ use strongroom_values::refusal::Refusal;
 use super::classify::{self, Case, check_data_key, differences, has_package};
 use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
 use super::{DISPUTED_MAX, Escrow, Escrowed, Offer, Outcome, claims, store};
-use crate::computers::edit::AccessEdit;
 use crate::computers::keys::{in_use, shared};
-use crate::computers::{self, MachineRecord, access_of, basics};
+use crate::computers::{self, access_of, basics, change_key, key_of, recent_keys_of};
 use crate::context::requests::Remembered;
 use crate::context::{ApplyError, Context};
 use crate::filing::refile::{self, Verdict};
-use crate::filing::{self, KeyEvent, capacity, copies, misfiled};
+use crate::filing::{self, KeyEvent, copies, misfiled};
 use crate::import_log::limit::ChangePermit;
-use crate::keys::rotation::recent_keys_of;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
-use crate::keys::{self, KEYS_PER_MACHINE_MAX, KeyRecord, KeyringRecord, MachineKey};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyringRecord};
 use crate::naming::merge;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{RowsExt as _, StateError, StateExt as _};
+use crate::state::{RowsExt as _, StateError};
 use crate::{denials, import_log};
 
 /// Executes `case`. `Readdressed` and `Overlaps` are preparatory steps, after which the escrow is classified again.
@@ -33,17 +31,17 @@ pub(super) fn execute(
 ) -> Result<Outcome, ApplyError> {
     let escrow = offer.escrow;
     match case {
-        Case::New { machine, copies } => add_new(context, offer, machine, &copies),
+        Case::New { copies } => add_new(context, offer, &copies),
         Case::Repeated(key) => Ok(store::already_escrowed(context, &key, offer)?),
         Case::Completes(key) => complete(context, offer, key),
-        Case::Readdressed { machine, holder } => {
-            check_name(context, offer, machine.is_some())?;
-            execute(context, offer, classify::classify_on_machine(context, escrow, machine, holder)?)
+        Case::Readdressed { holder } => {
+            check_name(context, offer)?;
+            execute(context, offer, classify::classify_on_machine(context, escrow, holder)?)
         }
         Case::Overlaps { secret, holder } => match settle_disputes(context, offer, &secret, holder)? {
             Some(outcome) => Ok(outcome),
             None => {
-                let holder = keys::key(context.state, escrow.key_id)?;
+                let holder = computers::key(context.state, escrow.key_id)?;
                 execute(context, offer, classify::without_disputes(context, offer, holder)?)
             }
         },
@@ -59,31 +57,15 @@ pub(super) fn execute(
 fn add_new(
     context: &mut Context<'_>,
     offer: &Offer<'_>,
-    machine: Option<MachineRecord>,
-    copies: &[MachineKey],
+    copies: &[KeyRecord],
 ) -> Result<Outcome, ApplyError> {
     let Offer { escrow, state, .. } = *offer;
-    if machine.is_some() && !capacity::reserve_slot(context, &escrow.machine)? {
-        return Err(machine_is_full(&escrow.machine).into());
-    }
     check_data_key(context, escrow)?;
-    let edit = AccessEdit::of(context, &escrow.machine, machine.as_ref())?;
-    if state == KeyState::Pending {
-        store::displace(context, &unarchived_keys(context, machine.as_ref())?, escrow, &edit)?;
-    }
-    let key = store::write_new_key(context, machine, offer, edit)?;
+    let key = store::add(context, offer)?.ok_or_else(|| machine_is_full(&escrow.machine))?;
     if escrow.key_id_given && state == KeyState::Active {
         store::retire_derived_ids(context, copies, &key)?;
     }
     Ok(Outcome::Stored(store::escrowed(&key, false)))
-}
-
-/// The keys that an escrow is compared with. Empty for an unknown computer.
-fn unarchived_keys(
-    context: &Context<'_>,
-    machine: Option<&MachineRecord>,
-) -> Result<Vec<MachineKey>, StateError> {
-    machine.map_or(Ok(Vec::new()), |machine| capacity::unarchived(context, &machine.id))
 }
 
 /// The refusal of a key for which the computer has no free slot.
@@ -106,22 +88,16 @@ fn complete(context: &mut Context<'_>, offer: &Offer<'_>, stored: KeyRecord) -> 
         sealed_package: escrow.sealed_package.clone(),
         ..stored
     };
-    context.state.put(&key);
+    change_key(context.state, key.id, |stored| stored.key = key.clone())?;
     Ok(store::already_escrowed(context, &key, offer)?)
 }
 
 /// Fails if the escrow is sealed for another name than the one under which its computer is stored. `OldDataKey`
 /// makes the node seal the key again. The computer's domain is stored first, so that the node then finds the right
 /// name.
-pub(super) fn check_name(
-    context: &mut Context<'_>,
-    offer: &Offer<'_>,
-    is_known: bool,
-) -> Result<(), ApplyError> {
+pub(super) fn check_name(context: &mut Context<'_>, offer: &Offer<'_>) -> Result<(), ApplyError> {
     let name = &offer.escrow.machine;
-    if (is_known && offer.domain.is_empty())
-        || basics::resolve_and_note(context, name, offer.domain)? == *name
-    {
+    if basics::resolve_and_note(context, name, offer.domain)? == *name {
         return Ok(());
     }
     let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
@@ -136,11 +112,10 @@ fn settle_disputes(
     secret: &SecretRecord,
     holder: Option<KeyRecord>,
 ) -> Result<Option<Outcome>, ApplyError> {
-    let is_known = computers::machine(context.state, &offer.escrow.machine)?.is_some();
-    check_name(context, offer, is_known)?;
+    check_name(context, offer)?;
     for candidate in disputes::copies_elsewhere(context, offer.escrow, secret, holder)? {
-        if let Some(copy) =
-            keys::key(context.state, candidate.id)?.filter(|current| current.machine == candidate.machine)
+        if let Some(copy) = computers::key(context.state, candidate.id)?
+            .filter(|current| current.machine == candidate.machine)
             && let Some(outcome) =
                 resolve_copy(context, offer, &copy, disputes::classify_copy(context, offer, &copy)?)?
         {
@@ -243,7 +218,7 @@ fn resolve_own(
             }
             if rival.is_some() {
                 claims::revive(context, offer, escrow.key_id, Verdict::InUse)?;
-                let key = context.state.required(&escrow.key_id.row_key())?;
+                let key = key_of(context.state, escrow.key_id)?.key;
                 take_over(context, offer, disputes::plan_take_over(context, offer, key)?)?;
             }
             Ok(None)
@@ -292,7 +267,7 @@ fn take_over(
         }
     };
     verdict.map(|verdict| claims::revive(context, offer, key.id, verdict)).transpose()?;
-    Ok(context.state.required(&key.id.row_key())?)
+    Ok(key_of(context.state, key.id)?.key)
 }
 
 fn overrule(context: &mut Context<'_>, key: &KeyRecord, import: RequestId) -> Result<(), StateError> {
@@ -425,7 +400,7 @@ pub(super) fn note_sources(
     offer: &Offer<'_>,
     escrowed: &Escrowed,
 ) -> Result<(), StateError> {
-    let key: KeyRecord = context.state.required(&escrowed.key_id.row_key())?;
+    let key = key_of(context.state, escrowed.key_id)?.key;
     // A disputed key is acknowledged under the id that it was sent with, and that id belongs to another secret.
     if key.fingerprint != escrowed.fingerprint {
         return Ok(());
@@ -447,7 +422,8 @@ pub(super) fn note_sources(
     // An import that overrules also withdraws the rivals that earlier imports have left as disputed.
     let settles = offer.notes.overrules && !key.state.is_disputed_or_withdrawn();
     for rival in KeySources::read(context.state, key.id)?.rivals.into_iter().filter(|_| settles) {
-        let Some(rival) = keys::key(context.state, rival)?.filter(|rival| rival.state == KeyState::Disputed)
+        let Some(rival) =
+            computers::key(context.state, rival)?.filter(|rival| rival.state == KeyState::Disputed)
         else {
             continue;
         };

@@ -33,11 +33,12 @@ pub(crate) use self::classify::covers;
 use self::execute::execute;
 pub(crate) use self::execute::machine_is_full;
 use crate::callers::Operation;
+use crate::computers;
 use crate::computers::names::{domain_by, speaks_for};
 use crate::context::requests::Retry;
 use crate::context::{ApplyError, Context};
 use crate::import_log::limit::ChangePermit;
-use crate::keys::{self, KeyRecord};
+use crate::keys::KeyRecord;
 
 /// Most bytes that sealing adds to a secret: the tag, and space for a header or for padding.
 pub const SEALED_OVERHEAD_MAX_BYTES: usize = 64;
@@ -188,7 +189,7 @@ pub(crate) fn apply(context: &mut Context<'_>, offer: &Offer<'_>) -> Result<Outc
     // Count each changed key towards the importer's daily limit before looking at `outcome`: a row may take a key out of
     // use, and then be refused.
     for (allowance, key) in allowances {
-        if keys::key(context.state, key.id)? != Some(key) {
+        if computers::key(context.state, key.id)? != Some(key) {
             allowance.map(|allowance| allowance.use_up(context)).transpose()?;
         }
     }

@@ -1,69 +1,49 @@
 //! Writes the rows of an escrowed key, and updates its computer from the escrow.
 
-use strongroom_values::ids::KeyId;
 use strongroom_values::key_state::KeyState;
 use strongroom_values::order::Order as _;
 use strongroom_values::secrets::SecretKind;
 
-use super::{Escrow, Escrowed, Offer, Outcome};
-use crate::computers::edit::{AccessEdit, edit_id};
+use super::{Escrowed, Offer, Outcome};
+use crate::computers::edit::{AccessEdit, edit};
 use crate::computers::keys::batch::BatchNotes;
 use crate::computers::keys::in_use;
 use crate::computers::users::{evidence, guard};
-use crate::computers::{self, MachineRecord, basics, life};
+use crate::computers::{self, add_key, basics, change_key, key_of, life, recent_keys_of};
 use crate::context::Context;
 use crate::filing::rotation::may_retire;
 use crate::filing::{capacity, copies};
-use crate::keys::rotation::{MachineKeyState, PENDING_PER_VOLUME_MAX, key_of};
-use crate::keys::{self, KeyHistory, KeyOrigin, KeyRecord, MachineKey};
-use crate::state::{RowsExt as _, StateError, StateExt as _};
-
-/// Writes a new key, and every row by which it is found.
-pub(super) fn write_new_key(
-    context: &mut Context<'_>,
-    machine: Option<MachineRecord>,
-    offer: &Offer<'_>,
-    mut edit: AccessEdit,
-) -> Result<KeyRecord, StateError> {
-    let (key, domain) = (record_of(context, offer), offer.domain);
-    context.state.put_new(&key);
-    context.state.put_new(&MachineKey {
-        machine: key.machine.clone(),
-        key_id: key.id,
-        fingerprint: key.fingerprint,
-    });
-    note_origin(context, key.id, offer)?;
-    if machine.is_none() && !domain.is_empty() {
-        basics::note_domain(context, &key.machine, domain)?;
-    }
-
-    // An imported key that is sent again with its real id is not a new secret, so it counts as a resent key.
-    if let Some(machine) = machine.as_ref().filter(|_| !edit.access.devices.is_empty())
-        && let Some(copy) = copies::unarchived_on(context, &key.machine, key.fingerprint)?
-            .iter()
-            .find(|row| row.key_id != key.id)
-    {
-        edit.note_resent_key(
-            context,
-            machine,
-            (&context.state.required(&copy.key_id.row_key())?, &key.volume),
-        )?;
-    }
-    edit.access.note_new_key(context.state, edit.device, &key)?;
-    edit.access.life.restart_purge_wait(context.at);
-    note_machine(context, machine, &key, (offer, true), edit)?;
-    Ok(key)
-}
+use crate::keys::rotation::PENDING_PER_VOLUME_MAX;
+use crate::keys::{KeyRecord, StoredKey};
+use crate::state::StateError;
 
 /// Stores a key under an unused id, without comparing it with other keys. `None` if the computer has no free slot.
 pub(super) fn add(context: &mut Context<'_>, offer: &Offer<'_>) -> Result<Option<KeyRecord>, StateError> {
-    let id = &offer.escrow.machine;
-    if !capacity::reserve_slot(context, id)? {
+    let (key, id) = (record_of(context, offer), &offer.escrow.machine);
+    let is_new = basics::add_if_new(context, id, context.at)?;
+    if !capacity::make_room(context, id)? {
         return Ok(None);
     }
-    let machine = computers::machine(context.state, id)?;
-    let edit = AccessEdit::of(context, id, machine.as_ref())?;
-    write_new_key(context, machine, offer, edit).map(Some)
+    let mut edit = AccessEdit::of(context, id)?;
+    if key.state == KeyState::Pending {
+        displace(context, &key, &edit)?;
+    }
+    let made_at = offer.made_at.map(|made_at| made_at.min(context.at));
+    add_key(context.state, StoredKey { made_at, ..key.clone().into() }, false)?;
+    if is_new && !offer.domain.is_empty() {
+        basics::note_domain(context, id, offer.domain)?;
+    }
+    // An imported key that is sent again with its real id is not a new secret, so it counts as a resent key.
+    if !edit.access.devices.is_empty()
+        && let Some(copy) =
+            copies::unarchived_on(context, id, key.fingerprint)?.iter().find(|copy| copy.id != key.id)
+    {
+        edit.note_resent_key(context, (copy, &key.volume))?;
+    }
+    edit.access.note_new_key(context.state, edit.device, &key)?;
+    edit.access.life.restart_purge_wait(context.at);
+    note_machine(context, &key, (offer, true), edit)?;
+    Ok(Some(key))
 }
 
 /// The record that the offer would get if it were stored now.
@@ -77,13 +57,17 @@ pub(super) fn already_escrowed(
     stored: &KeyRecord,
     offer: &Offer<'_>,
 ) -> Result<Outcome, StateError> {
-    note_origin(context, stored.id, offer)?;
-    let machine = context.state.required(&stored.machine.row_key())?;
-    let mut edit = AccessEdit::of(context, &stored.machine, Some(&machine))?;
-    if !(offer.lacks_machine_for(stored) && edit.access.is_withheld_without_sender(stored.id)) {
-        edit.note_resent_key(context, &machine, (stored, &offer.escrow.volume))?;
+    // A known date is replaced only by an offer that overrules earlier imports.
+    if let Some(made_at) = offer.made_at.map(|made_at| made_at.min(context.at)) {
+        change_key(context.state, stored.id, |stored| {
+            stored.made_at = stored.made_at.filter(|_| !offer.notes.overrules).or(Some(made_at));
+        })?;
     }
-    note_machine(context, Some(machine), stored, (offer, false), edit)?;
+    let mut edit = AccessEdit::of(context, &stored.machine)?;
+    if !(offer.lacks_machine_for(stored) && edit.access.is_withheld_without_sender(stored.id)) {
+        edit.note_resent_key(context, (stored, &offer.escrow.volume))?;
+    }
+    note_machine(context, stored, (offer, false), edit)?;
     Ok(Outcome::Stored(escrowed(stored, true)))
 }
 
@@ -103,16 +87,13 @@ pub(super) fn escrowed(key: &KeyRecord, already_escrowed: bool) -> Escrowed {
 /// derived id, which no recovery screen shows. Once the same secret is sent with its real id, that key replaces it.
 pub(super) fn retire_derived_ids(
     context: &mut Context<'_>,
-    keys: &[MachineKey],
+    copies: &[KeyRecord],
     key: &KeyRecord,
 ) -> Result<(), StateError> {
-    let is_derived_copy = |row: &&MachineKey| row.fingerprint == key.fingerprint && row.key_id.is_derived();
-    let derived_copies: Vec<&MachineKey> = keys.iter().filter(is_derived_copy).collect();
-    if derived_copies.is_empty() || key.kind != SecretKind::BitlockerPassword {
-        return Ok(());
-    }
-    for row in derived_copies {
-        let MachineKeyState { key: old, history } = key_of(context.state, row.key_id)?;
+    let now = context.at;
+    for copy in copies.iter().filter(|copy| copy.id.is_derived() && key.kind == SecretKind::BitlockerPassword)
+    {
+        let StoredKey { key: old, history, .. } = key_of(context.state, copy.id)?;
         let loses_package = old.sealed_package.is_some() && key.sealed_package.is_none();
         if old.kind != key.kind
             || old.state.is_disputed_or_withdrawn()
@@ -122,23 +103,16 @@ pub(super) fn retire_derived_ids(
             continue;
         }
         if old.state == KeyState::Disclosed || history.disclosed_at.is_some() {
-            context.state.put(&KeyRecord { state: KeyState::Disclosed, ..key.clone() });
-            context.state.put(&KeyHistory { disclosed_at: history.disclosed_at, ..KeyHistory::none(key.id) });
+            change_key(context.state, key.id, |new| {
+                (new.key.state, new.history.disclosed_at) = (KeyState::Disclosed, history.disclosed_at);
+            })?;
         }
-        context.state.put(&KeyHistory { retired_at: Some(context.at), replaced_by: Some(key.id), ..history });
         context.notes_mut::<BatchNotes>().changed_keys.insert(old.id);
-        edit_id(context, &key.machine, |access| access.assignments.rotate(old.id, key.id, true))?;
-        context.state.put(&KeyRecord { state: KeyState::Retired, ..old });
-    }
-    Ok(())
-}
-
-/// Stores when a key was created. A known date is replaced only by an offer that overrules earlier imports.
-fn note_origin(context: &mut Context<'_>, key_id: KeyId, offer: &Offer<'_>) -> Result<(), StateError> {
-    if let Some(made_at) = offer.made_at
-        && (offer.notes.overrules || keys::origin(context.state, key_id)?.is_none())
-    {
-        context.state.put(&KeyOrigin { key_id, made_at: made_at.min(context.at) });
+        edit(context, &key.machine, |access| access.assignments.rotate(old.id, key.id, true))?;
+        change_key(context.state, old.id, |old| {
+            old.key.state = KeyState::Retired;
+            (old.history.retired_at, old.history.replaced_by) = (Some(now), Some(key.id));
+        })?;
     }
     Ok(())
 }
@@ -146,19 +120,15 @@ fn note_origin(context: &mut Context<'_>, key_id: KeyId, offer: &Offer<'_>) -> R
 /// Updates the computer of `key` from an escrow: its last contact, and its user.
 fn note_machine(
     context: &mut Context<'_>,
-    stored_machine: Option<MachineRecord>,
+
     key: &KeyRecord,
     (offer, has_new_key): (&Offer<'_>, bool),
     mut edit: AccessEdit,
 ) -> Result<(), StateError> {
     let (id, users) = (&key.machine, offer.escrow.user.as_slice());
 
-    match (offer.import, &stored_machine) {
-        (Some(_), _) => basics::note_machine(context, stored_machine, id)?,
-        (None, Some(_)) => {
-            basics::note_contact(context, stored_machine, id, computers::last_report(context.state, id)?)?
-        }
-        (None, None) => basics::note_contact(context, stored_machine, id, None)?,
+    if offer.import.is_none() {
+        basics::note_contact(context, id, computers::last_report(context.state, id)?);
     }
 
     let is_change_applied = if offer.is_of_device(context) {
@@ -181,38 +151,19 @@ fn note_machine(
     edit.finish(context)
 }
 
-/// Frees a slot for one more pending key with the volume and kind of `escrow`. `keys` are the computer's keys.
-pub(crate) fn displace(
-    context: &mut Context<'_>,
-    keys: &[MachineKey],
-    escrow: &Escrow,
-    edit: &AccessEdit,
-) -> Result<(), StateError> {
-    let shares_limit = |key: &KeyRecord| {
-        key.volume.is_same(&escrow.volume) && key.kind == escrow.kind && may_retire(Some(edit), key)
-    };
-    retire_oldest_pending(context, keys, shares_limit)
-}
-
-/// Retires the oldest pending keys for which `shares_limit` is true, until one more fits.
-fn retire_oldest_pending(
-    context: &mut Context<'_>,
-    keys: &[MachineKey],
-    shares_limit: impl Fn(&KeyRecord) -> bool,
-) -> Result<(), StateError> {
-    let mut pending = Vec::new();
-    for row in keys {
-        let key: KeyRecord = context.state.required(&row.key_id.row_key())?;
-        if key.state == KeyState::Pending && shares_limit(&key) {
-            pending.push(key);
-        }
-    }
-    pending.order_by_key(|key| key.position);
-    let excess = (pending.len() + 1).saturating_sub(PENDING_PER_VOLUME_MAX);
-    for key in pending.into_iter().take(excess) {
-        let history = keys::history(context.state, key.id)?;
-        context.state.put(&KeyHistory { retired_at: Some(context.at), ..history });
-        context.state.put(&KeyRecord { state: KeyState::Retired, ..key });
+/// Retires the oldest pending keys with the volume and the kind of the `new` one, until that fits.
+fn displace(context: &mut Context<'_>, new: &KeyRecord, edit: &AccessEdit) -> Result<(), StateError> {
+    let (mut pending, now) = (recent_keys_of(context.state, &new.machine)?, context.at);
+    pending.retain(|StoredKey { key, .. }| {
+        (key.state, key.kind) == (KeyState::Pending, new.kind)
+            && key.volume.is_same(&new.volume)
+            && may_retire(Some(edit), key)
+    });
+    pending.order_by_key(|stored| stored.key.position);
+    for old in &pending[..(pending.len() + 1).saturating_sub(PENDING_PER_VOLUME_MAX)] {
+        change_key(context.state, old.key.id, |old| {
+            (old.key.state, old.history.retired_at) = (KeyState::Retired, Some(now));
+        })?;
     }
     Ok(())
 }

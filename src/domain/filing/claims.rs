@@ -3,12 +3,12 @@
 use strongroom_rows::StateError;
 use strongroom_values::ids::{KeyId, MachineId, Role};
 
-use crate::computers::{source_ids_of, stated_ids_of};
+use crate::computers::{key_of, source_ids_of, stated_ids_of};
 use crate::context::Context;
 use crate::import_log;
+use crate::keys::KeyRecord;
 use crate::keys::past::{Joined, KeyPast};
 use crate::keys::sources::{KeyClaim, KeySources, UNRECORDED};
-use crate::keys::{self, KeyOrigin, KeyRecord};
 use crate::state::keyed::KeyedRow as _;
 use crate::state::{Rows, StateExt as _};
 
@@ -58,7 +58,7 @@ pub(crate) fn confirm_by_officer(context: &mut Context<'_>, key: &KeyRecord) -> 
 
 /// A claim for the current computer and volume of `key` that belongs to no import, and so cannot be undone.
 fn lasting_claim(context: &Context<'_>, key: &KeyRecord) -> Result<KeyClaim, StateError> {
-    let made_at = keys::origin(context.state, key.id)?.map(|KeyOrigin { made_at, .. }| made_at);
+    let made_at = key_of(context.state, key.id)?.made_at;
     Ok(KeyClaim {
         import: None,
         machine: key.machine.clone(),

@@ -7,31 +7,30 @@ use strongroom_values::ids::{KeyId, MachineId, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::Fingerprint;
 
-use super::capacity;
-use crate::computers::MachineRecord;
 use crate::computers::keys::shared::{COMPARED_MAX, update_shared_marks};
+use crate::computers::keys::stored::unarchived_key;
+use crate::computers::{self, change_key, recent_keys_of};
 use crate::context::Context;
 use crate::keys::sources::{COPIES_MAX, SecretRecord};
-use crate::keys::{self, KeyHistory, KeyRecord, MachineKey};
-use crate::state::{RowsExt as _, StateError, StateExt as _};
+use crate::keys::{KeyRecord, StoredKey};
+use crate::state::{StateError, StateExt as _};
 
 /// The unarchived keys of `machine` that have this fingerprint, in the order of their ids.
 pub(crate) fn unarchived_on(
     context: &Context<'_>,
     machine: &MachineId,
     fingerprint: Fingerprint,
-) -> Result<Vec<MachineKey>, StateError> {
+) -> Result<Vec<KeyRecord>, StateError> {
     let SecretRecord { mut keys, former_ids, .. } = SecretRecord::read(context.state, fingerprint)?;
     // Scan the computer's keys if the index of secrets may be incomplete: it drops copies when there are many.
-    let mut listed = if keys.len() + former_ids.len() > COMPARED_MAX {
-        capacity::unarchived(context, machine)?
+    let listed = if keys.len() + former_ids.len() > COMPARED_MAX {
+        recent_keys_of(context.state, machine)?
     } else {
         keys.sort_unstable();
-        let rows = keys.iter().map(|id| context.state.row(&MachineKey::row_key(machine, *id)));
+        let rows = keys.iter().map(|id| unarchived_key(context.state, machine, *id));
         rows.filter_map(Result::transpose).collect::<Result<_, _>>()?
     };
-    listed.retain(|row| row.fingerprint == fingerprint);
-    Ok(listed)
+    Ok(listed.into_iter().map(|stored| stored.key).filter(|key| key.fingerprint == fingerprint).collect())
 }
 
 /// Adds a key that was stored or sent again to the index of secrets. If the secret has been revealed, the key is marked
@@ -75,45 +74,21 @@ pub(crate) fn replace(
     Ok(())
 }
 
-/// Records that a person saw the key at `shown_at`, and that its device must rotate it.
+/// Records that a person saw the key at `shown_at`, and that its device must rotate it. No rotation is due for a replaced,
+/// disputed or withdrawn key: such a key opens no drive in use, so no rotation could ever retire it.
 pub(crate) fn mark_seen(context: &mut Context<'_>, id: KeyId, shown_at: Timestamp) -> Result<(), StateError> {
-    let key: KeyRecord = context.state.required(&id.row_key())?;
-    note_disclosure(context, &key, shown_at)?;
-    require_rotation(context, key, shown_at)
-}
-
-/// Marks `key` as disclosed, and its computer as due for a rotation. No rotation is due for a replaced, disputed or
-/// withdrawn key: such a key opens no drive in use, so no rotation could ever retire it.
-fn require_rotation(
-    context: &mut Context<'_>,
-    mut key: KeyRecord,
-    shown_at: Timestamp,
-) -> Result<(), StateError> {
-    let mut machine: MachineRecord = context.state.required(&key.machine.row_key())?;
-    if key.state == KeyState::Active {
-        key.state = KeyState::Disclosed;
-        context.state.put(&key);
-    }
-    let was_replaced = keys::history(context.state, key.id)?.replaced_by.is_some();
-    if machine.rotation_owed_since.is_none() && !was_replaced && !key.state.is_disputed_or_withdrawn() {
-        machine.rotation_owed_since = Some(shown_at);
-        context.state.put(&machine);
-    }
-    Ok(())
-}
-
-/// Stores when `key` was first revealed.
-pub(crate) fn note_disclosure(
-    context: &mut Context<'_>,
-    key: &KeyRecord,
-    shown_at: Timestamp,
-) -> Result<(), StateError> {
-    if key.state == KeyState::Disclosed {
-        return Ok(());
-    }
-    let history = keys::history(context.state, key.id)?;
-    if history.disclosed_at.is_none() {
-        context.state.put(&KeyHistory { disclosed_at: Some(shown_at), ..history });
-    }
-    Ok(())
+    let owing = change_key(context.state, id, |StoredKey { key, history, .. }| {
+        if key.state != KeyState::Disclosed {
+            history.disclosed_at.get_or_insert(shown_at);
+        }
+        if key.state == KeyState::Active {
+            key.state = KeyState::Disclosed;
+        }
+        (history.replaced_by.is_none() && !key.state.is_disputed_or_withdrawn()).then(|| key.machine.clone())
+    })?;
+    owing.map_or(Ok(()), |machine| {
+        computers::change(context.state, &machine, |computer| {
+            computer.rotation_owed_since.get_or_insert(shown_at);
+        })
+    })
 }

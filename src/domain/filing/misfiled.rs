@@ -5,12 +5,11 @@
 use strongroom_values::ids::{KeyId, MachineId};
 
 use crate::audit::decisions::Subject;
-use crate::computers::edit::edit_id;
+use crate::computers::edit::edit;
 use crate::computers::keys::in_use::{self, awaits_move};
-use crate::computers::{Computer, access_of};
+use crate::computers::{Access, access_of, first_keys_of};
 use crate::context::Context;
 use crate::import_log;
-use crate::keys::rotation::first_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::{Rows, StateError};
 
@@ -39,7 +38,7 @@ pub(crate) fn mark_other_imports(
     for key in keys.iter().filter(is_unproved) {
         marked.extend(mark(context, key.id, None)?.then_some(key.id));
     }
-    edit_id(context, &evidence.machine, |access| access.withhold(&marked))?;
+    edit(context, &evidence.machine, |access| access.withhold(&marked))?;
     Ok(marked)
 }
 
@@ -66,7 +65,7 @@ pub(crate) fn note_moved(
         return settle(context, new);
     }
     if awaits_move(context, old)? {
-        edit_id(context, &new.machine, |access| access.withhold(&[new.id]))?;
+        edit(context, &new.machine, |access| access.withhold(&[new.id]))?;
     }
     in_use::note_key(context.state, new).map(drop)
 }
@@ -74,7 +73,7 @@ pub(crate) fn note_moved(
 /// A rename or a merge is about to take `key` from `from`. `key.machine` is already the new computer.
 pub(crate) fn note_merged(
     context: &mut Context<'_>,
-    from: &Computer,
+    from: &Access,
     key: &KeyRecord,
 ) -> Result<(), StateError> {
     // A record that is renamed back to one of its former ids is still not the computer that the lost changes meant.
@@ -97,7 +96,7 @@ pub(crate) fn settle(context: &mut Context<'_>, key: &KeyRecord) -> Result<(), S
 /// Stops withholding a misfiled `key` from the users of `machine`.
 fn release(context: &mut Context<'_>, machine: &MachineId, key: KeyId) -> Result<(), StateError> {
     if in_use::is_misfiled(context.state, key)? {
-        edit_id(context, machine, |access| _ = access.release_if_without_sender(key))?;
+        edit(context, machine, |access| _ = access.release_if_without_sender(key))?;
     }
     Ok(())
 }

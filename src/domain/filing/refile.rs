@@ -7,18 +7,18 @@ use strongroom_values::refusal::Refusal;
 
 use super::{capacity, claims, copies, misfiled};
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
-use crate::computers::edit::edit_id;
+use crate::computers::edit::edit;
 use crate::computers::keys::batch::{BatchNotes, keys_changed};
 use crate::computers::keys::{in_use, shared};
 use crate::computers::need::keep;
-use crate::computers::{self, basics};
+use crate::computers::{self, add_key, basics, change_key, key_of, remove_key};
 use crate::context::{ApplyError, Context};
 use crate::filing::KeyEvent;
 use crate::import_log;
 use crate::keys::past::KeyPast;
 use crate::keys::sealer::{KeyPlace, Sealing};
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{self, FIND_ROWS_MAX, KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
+use crate::keys::{KeyHistory, KeyRecord, StoredKey};
 use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
@@ -82,7 +82,7 @@ pub(crate) fn place_under_free_id(context: &Context<'_>, key: &KeyRecord) -> Res
     let mut key_id = key.id.beside(&key.fingerprint);
     // The loop ends soon: each iteration needs another stored copy of this secret and id, and a computer holds few of
     // those.
-    while keys::key(context.state, key_id)?.is_some() {
+    while computers::key(context.state, key_id)?.is_some() {
         key_id = key_id.beside(&key.fingerprint);
     }
     Ok(KeyPlace { key_id, ..key.place() })
@@ -109,7 +109,7 @@ fn move_key(context: &mut Context<'_>, old: &KeyRecord, new: &KeyRecord) -> Resu
     if !is_same_machine {
         keep::keep_with_key(context, old, true)?;
     }
-    edit_id(context, &old.machine, |access| {
+    edit(context, &old.machine, |access| {
         if is_same_machine { access.rename_key(old.id, new.id) } else { access.note_key_gone(old.id, by) }
     })?;
     store(context, old, new)?;
@@ -133,28 +133,21 @@ fn move_key(context: &mut Context<'_>, old: &KeyRecord, new: &KeyRecord) -> Resu
     shared::update_shared_marks(context, new.fingerprint)
 }
 
-/// Replaces the rows of `old` by those of `new`, which is the same key in another place.
+/// Replaces `old` by `new`, which is the same key in another place.
 pub(crate) fn store(context: &mut Context<'_>, old: &KeyRecord, new: &KeyRecord) -> Result<(), StateError> {
     if (old.id, &old.machine) == (new.id, &new.machine) {
-        context.state.put(new);
-        return Ok(());
+        return change_key(context.state, new.id, |stored| stored.key = new.clone());
     }
     if old.machine != new.machine {
-        let (stored_machine, now) = (computers::machine(context.state, &new.machine)?, context.at);
-        basics::note_machine(context, stored_machine, &new.machine)?;
-        edit_id(context, &new.machine, |access| access.life.restart_purge_wait(now))?;
+        let now = context.at;
+        basics::add_if_new(context, &new.machine, now)?;
+        edit(context, &new.machine, |access| access.life.restart_purge_wait(now))?;
     }
-    let was_archived = detach_from_machine(context, old)?;
-    if was_archived || !capacity::reserve_slot(context, &new.machine)? {
-        capacity::archive(context, &new.machine, new.id)?;
-    } else {
-        context.state.put(&MachineKey {
-            machine: new.machine.clone(),
-            key_id: new.id,
-            fingerprint: new.fingerprint,
-        });
-    }
-    context.state.put(new);
+
+    let (stored, was_archived) = remove(context, old.id)?;
+    let is_archived = was_archived || !capacity::make_room(context, &new.machine)?;
+    add_key(context.state, StoredKey { key: new.clone(), ..stored }, is_archived)?;
+
     if old.id != new.id {
         change_id(context, old, new.id)?;
     }
@@ -163,51 +156,30 @@ pub(crate) fn store(context: &mut Context<'_>, old: &KeyRecord, new: &KeyRecord)
     Ok(())
 }
 
-/// Removes a key from its computer's index, and deletes the key's requests for approval, which were made for that
-/// place. Returns whether the key was archived.
-pub(crate) fn detach_from_machine(context: &mut Context<'_>, key: &KeyRecord) -> Result<bool, StateError> {
-    for approval in context.state.rows::<Approval>(&key.id.row_key(), None, APPROVALS_MAX)? {
+/// Takes a key from its computer, and deletes its requests for approval, which were made for that place. Returns the key, and
+/// whether it was archived.
+pub(crate) fn remove(context: &mut Context<'_>, id: KeyId) -> Result<(StoredKey, bool), StateError> {
+    for approval in context.state.rows::<Approval>(&id.row_key(), None, APPROVALS_MAX)? {
         context.state.delete::<Approval>(&approval.key());
     }
-    let index_key = MachineKey::row_key(&key.machine, key.id);
-    if context.state.row::<MachineKey>(&index_key)?.is_some() {
-        context.state.delete::<MachineKey>(&index_key);
-        context.notes_mut::<BatchNotes>().free_slots.remove(&key.machine);
-        return Ok(false);
-    }
-    // A merge and a purge take the keys in the order of these rows, so the first page is short.
-    let (mut after, mut page_size) = (None, 1);
-    loop {
-        let page: Vec<OlderKey> =
-            context.state.rows(&OlderKey::prefix(&key.machine), after.as_deref(), page_size)?;
-        let found = page.iter().find(|row| row.key_id == key.id);
-        found.iter().for_each(|row| context.state.delete::<OlderKey>(&row.key()));
-        if found.is_some() || page.len() < page_size {
-            return Ok(true);
-        }
-        (after, page_size) = (page.last().map(Row::key), (2 * page_size).min(FIND_ROWS_MAX));
-    }
+    context.notes_mut::<BatchNotes>().changed_keys.insert(id);
+    remove_key(context.state, id)
 }
 
-/// Moves the rows under the id of `old` to `key_id`. The list of rivals stays under the id that the rivals were sent
+/// Moves the other rows under the id of `old` to `key_id`. The list of rivals stays under the id that the rivals were sent
 /// with.
 fn change_id(context: &mut Context<'_>, old: &KeyRecord, key_id: KeyId) -> Result<(), StateError> {
     in_use::change_id(context.state, old.id, key_id)?;
-    let row = old.id.row_key();
-    if let Some(history) = context.state.row::<KeyHistory>(&row)? {
-        context.state.put(&KeyHistory { key_id, ..history });
-    }
-    if let Some(past) = KeyPast::read(context.state, &row)? {
+    if let Some(past) = KeyPast::read(context.state, &old.id.row_key())? {
         past.put(context.state, &key_id.row_key());
+        KeyPast::delete(context.state, &old.id.row_key());
     }
-    if let Some(origin) = context.state.row::<KeyOrigin>(&row)? {
-        context.state.put(&KeyOrigin { key_id, ..origin });
-    }
+
     let (from, mut to) = (KeySources::read(context.state, old.id)?, KeySources::read(context.state, key_id)?);
     (to.claims, to.withdrawal) = (from.claims, from.withdrawal);
     to.rivals.retain(|rival| *rival != old.id);
     context.state.put(&to);
-    delete_rows(context, old.id);
+    context.state.delete::<KeySources>(&old.id.row_key());
     if from.stands_for != Some(key_id) {
         context.state.put(&KeySources {
             rivals: from.rivals,
@@ -217,16 +189,6 @@ fn change_id(context: &mut Context<'_>, old: &KeyRecord, key_id: KeyId) -> Resul
         link_rival(context, old.id, key_id)?;
     }
     copies::replace(context, old, Some(key_id))
-}
-
-/// Deletes the rows under a key id.
-pub(crate) fn delete_rows(context: &mut Context<'_>, id: KeyId) {
-    context.notes_mut::<BatchNotes>().changed_keys.insert(id);
-    let row = id.row_key();
-    context.state.delete::<KeyRecord>(&row);
-    context.state.delete::<KeyHistory>(&row);
-    context.state.delete::<KeyOrigin>(&row);
-    context.state.delete::<KeySources>(&row);
 }
 
 /// Records that the key `rival` was sent with the id `id`.
@@ -262,8 +224,7 @@ pub(crate) fn change_state(
     verdict: Verdict,
     reason: &str,
 ) -> Result<(), StateError> {
-    let (key, history): (KeyRecord, _) =
-        (context.state.required(&key_id.row_key())?, keys::history(context.state, key_id)?);
+    let StoredKey { key, history, .. } = key_of(context.state, key_id)?;
     let (state, withdrawal) = match verdict {
         Verdict::InUse if history.replaced_by.is_some() => (KeyState::Retired, None),
         Verdict::InUse if history.disclosed_at.is_some() => (KeyState::Disclosed, None),
@@ -285,13 +246,16 @@ pub(crate) fn change_state(
     if state.is_disputed_or_withdrawn() && !key.state.is_disputed_or_withdrawn() {
         keep::keep_with_key(context, &key, false)?;
     }
-    if state == KeyState::Active {
-        context.state.delete::<KeyHistory>(&key_id.row_key());
-    } else if key.state == KeyState::Disclosed && history.disclosed_at.is_none() {
-        // The first release did not store when a key was revealed.
-        context.state.put(&KeyHistory { disclosed_at: Some(context.at), ..history });
-    }
-    context.state.put(&KeyRecord { state, ..key.clone() });
+    let now = context.at;
+    change_key(context.state, key_id, |stored| {
+        if state == KeyState::Active {
+            stored.history = KeyHistory::default();
+        } else if key.state == KeyState::Disclosed {
+            // The first release did not store when a key was revealed.
+            stored.history.disclosed_at.get_or_insert(now);
+        }
+        stored.key.state = state;
+    })?;
     context.notes_mut::<BatchNotes>().changed_keys.insert(key_id);
     let (machine, reason, import) = (key.machine.clone(), reason.to_owned(), import_log::current(context));
     context.audit(KeyEvent::KeyStateChanged { key_id, machine, state, reason, import });

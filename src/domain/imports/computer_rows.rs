@@ -1,6 +1,6 @@
 //! Stores the descriptions and users of computers that an importer sends.
 //!
-//! An import never replaces what a device has reported: the imported description has its own row, and does not count as
+//! An import never replaces what a device has reported: the imported description is stored beside it, and does not count as
 //! a check-in. Imported users replace those of earlier imports. Repeating an import changes nothing, so the request id
 //! is not remembered.
 
@@ -11,10 +11,9 @@ use strongroom_values::inventory::ImportedMachine;
 use crate::approvals;
 use crate::callers::Operation;
 use crate::computers::edit::AccessEdit;
-use crate::computers::inventory::InventoryRecord;
 use crate::computers::need::names::Naming;
 use crate::computers::users::evidence;
-use crate::computers::{self, Computer, MACHINES_PER_ENTRY_MAX, basics, need, past};
+use crate::computers::{self, Access, MACHINES_PER_ENTRY_MAX, basics, need, past};
 use crate::context::{ApplyError, Context, check_count};
 use crate::import_log::{self, ImportOutcome};
 use crate::state::StateError;
@@ -49,12 +48,11 @@ pub(crate) fn note(
         return Ok(ImportOutcome::Refused(invalid.into()));
     }
     let id = &basics::resolve_and_note(context, &imported.machine, &imported.description.domain)?;
-    let record = computers::machine(context.state, id)?;
-    let mut edit = AccessEdit::of(context, id, record.as_ref())?;
-    let is_new = record.is_none();
+    let is_new = basics::add_if_new(context, id, context.at)?;
+    let mut edit = AccessEdit::of(context, id)?;
     let may_name = is_new || may_describe(context, &mut edit.access, imported)?;
     let has_new_details = may_name && describe(context, id, imported)?;
-    basics::note_machine(context, record, id)?;
+
     let before = (edit.access.people(), edit.access.life.clone());
     evidence::apply_row(context, &mut edit, (&imported.users, notes), key)?;
     if may_name {
@@ -73,16 +71,16 @@ pub(crate) fn note(
 /// approval patterns may match the computer by its description.
 fn may_describe(
     context: &mut Context<'_>,
-    access: &mut Computer,
+    access: &mut Access,
     imported: &ImportedMachine,
 ) -> Result<bool, StateError> {
     if !approvals::is_on(context.state)? {
         return Ok(true);
     }
     let (id, new) = (&access.machine, &imported.description);
-    let stored = computers::inventory(context.state, id)?.map(|row| row.description).unwrap_or_default();
-    let described = InventoryRecord { machine: id.clone(), description: new.clone().or(&stored) };
-    Ok(described.description == stored
+    let stored = computers::inventory(context.state, id)?.unwrap_or_default();
+    let described = new.clone().or(&stored);
+    Ok(described == stored
         || (need::names::may_name(context, access, [Naming::Name(&new.name), Naming::Domain(&new.domain)])?
             == [true; 2]
             && need::names::may_regroup(context, access, (&access.unit, Some(&described)))?))
@@ -94,17 +92,12 @@ pub(super) fn describe(
     id: &MachineId,
     imported: &ImportedMachine,
 ) -> Result<bool, StateError> {
-    let before = computers::inventory(context.state, id)?.map(|row| row.description).unwrap_or_default();
+    let before = computers::inventory(context.state, id)?.unwrap_or_default();
     let description = imported.description.clone().or(&before);
     let has_changed = description != before;
     if has_changed {
         let name = description.name.clone();
-        past::replace_inventory(
-            context.state,
-            id,
-            Some(&InventoryRecord { machine: id.clone(), description }),
-            context.at,
-        )?;
+        past::replace_inventory(context.state, id, Some(description), context.at)?;
         basics::note_reported_name(context, id, &before.name, &name)?;
     }
     Ok(has_changed)

@@ -10,16 +10,15 @@ use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
 
 use super::computer_rows;
-use crate::computers::Computer;
 use crate::computers::names::labels::MachineLabel;
 use crate::computers::names::resolve;
+use crate::computers::{self, Access, add_key, basics, recent_keys_of};
 use crate::context::{ApplyError, Context};
 use crate::escrow::Escrow;
 use crate::import_log::{self, totals};
-use crate::keys::rotation::{MachineKeyState, recent_keys_of};
-use crate::keys::{self, KeyOrigin, MachineKey};
+use crate::keys::StoredKey;
 use crate::naming::labels;
-use crate::state::{Rows, StateError, StateExt as _};
+use crate::state::{Rows, StateError};
 
 /// One row of an import preview: what the row says about its computer, without the secret of any key.
 pub struct ForeseenRow {
@@ -64,12 +63,12 @@ impl ForeseenKey {
         };
         meant.insert(self.id, id);
         let Self { volume, kind, made_at, .. } = self;
-        if let Some(stored) = keys::key(context.state, id)? {
+        if let Some(stored) = computers::key(context.state, id)? {
             return Ok((stored.machine == machine).then_some((id, false)));
         }
         let (sealed, fingerprint) =
             (Sealed { key_version: 0, nonce: [0; 12], ciphertext: Vec::new() }, Fingerprint([0; 32]));
-        context.state.put(&MachineKey { machine: machine.clone(), key_id: id, fingerprint });
+        basics::add_if_new(context, &machine, context.at)?;
         let escrow = Escrow {
             key_id: id,
             key_id_given: true,
@@ -82,10 +81,7 @@ impl ForeseenKey {
             user: None,
         };
         let key = escrow.to_record(KeyState::Active, context.by(), context.at, context.position);
-        context.state.put(&key);
-        if let Some(made_at) = made_at {
-            context.state.put(&KeyOrigin { key_id: id, made_at });
-        }
+        add_key(context.state, StoredKey { made_at, ..key.into() }, false)?;
         Ok(Some((id, true)))
     }
 
@@ -97,11 +93,11 @@ impl ForeseenKey {
         (machine, row): (&MachineId, &ImportedMachine),
         meant: &BTreeMap<KeyId, KeyId>,
     ) -> Result<Option<KeyId>, StateError> {
-        let (computer, mut fitting) = (Computer::read(rows, machine)?, Vec::new());
-        for MachineKeyState { key, .. } in recent_keys_of(rows, machine)? {
+        let (computer, mut fitting) = (Access::read(rows, machine)?, Vec::new());
+        for StoredKey { key, made_at, .. } in recent_keys_of(rows, machine)? {
             let is_of_volume = key.volume.is_same(&self.volume) || key.volume.is_of_directory();
-            let has_date = match (self.made_at, keys::origin(rows, key.id)?) {
-                (Some(made_at), Some(origin)) => made_at == origin.made_at,
+            let has_date = match (self.made_at, made_at) {
+                (Some(own), Some(stored)) => own == stored,
                 (made_at, _) => made_at <= Some(key.escrowed_at),
             };
             if key.kind == self.kind && is_of_volume && has_date && !meant.values().any(|id| *id == key.id) {

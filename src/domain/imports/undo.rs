@@ -12,12 +12,12 @@ use strongroom_values::refusal::Refusal;
 use super::sources::commands;
 use crate::audit::decisions::Subject;
 use crate::callers::Operation;
-use crate::computers::edit::{AccessEdit, edit_id};
+use crate::computers::edit::{AccessEdit, edit};
 use crate::computers::keys::batch;
 use crate::computers::life::{self, RetiredBy};
 use crate::computers::names::aliases;
 use crate::computers::users::guard::UsersBefore;
-use crate::computers::{self, access_of, basics, need};
+use crate::computers::{self, access_of, basics, change_key, key_of, need, recent_keys_of};
 use crate::context::{ApplyError, Context};
 use crate::filing::claims;
 use crate::filing::refile::{self, Verdict};
@@ -25,10 +25,9 @@ use crate::import_log::limit::{self, ChangePermit};
 use crate::import_log::totals::ImportNotes;
 use crate::import_log::undos::lost_undo;
 use crate::import_log::{ImportEvent, ImportLog};
-use crate::keys::rotation::recent_keys_of;
+use crate::keys::KeyRecord;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{self, KeyOrigin, KeyRecord};
 use crate::policy;
 use crate::state::{Rows, RowsExt as _, StateError, StateExt as _};
 use crate::ties::TieEvent;
@@ -68,7 +67,7 @@ fn undo_key(
     (import, began_at): (RequestId, Timestamp),
     id: KeyId,
 ) -> Result<(), ApplyError> {
-    let (Some(key), mut sources) = (keys::key(context.state, id)?, KeySources::read(context.state, id)?)
+    let (Some(key), mut sources) = (computers::key(context.state, id)?, KeySources::read(context.state, id)?)
     else {
         return Ok(());
     };
@@ -108,7 +107,7 @@ fn undo_key(
                 )?;
             }
             let machine = if is_former_machine_gone { key.machine.clone() } else { machine };
-            let key = context.state.required(&id.row_key())?;
+            let key = key_of(context.state, id)?.key;
             let moved = refile::move_to_place(
                 context,
                 &key,
@@ -150,11 +149,8 @@ fn undo_key(
 
 /// Gives `key` the creation date that its remaining claims state. Without one, the next import can supply the date.
 fn reset_date(context: &mut Context<'_>, key: &KeyRecord, sources: &KeySources) -> Result<(), StateError> {
-    context.state.delete::<KeyOrigin>(&key.id.row_key());
-    if let Some(made_at) = sources.ruling().into_iter().chain(&sources.claims).find_map(|claim| claim.made_at)
-    {
-        context.state.put(&KeyOrigin { key_id: key.id, made_at });
-    }
+    let made_at = sources.ruling().into_iter().chain(&sources.claims).find_map(|claim| claim.made_at);
+    change_key(context.state, key.id, |stored| stored.made_at = made_at)?;
     batch::keys_changed(context, &key.machine)
 }
 
@@ -165,7 +161,7 @@ fn bring_back(
     verdict: Verdict,
     reason: &str,
 ) -> Result<(), StateError> {
-    let key: KeyRecord = context.state.required(&id.row_key())?;
+    let key = key_of(context.state, id)?.key;
     if after_lost_undos(context.state, KeySources::read(context.state, id)?)?.is_in_doubt()
         && access_of(context, &key.machine)?.rests_on_imports(&key)
     {
@@ -189,7 +185,7 @@ pub(crate) fn withdraw_only(
     import: RequestId,
     id: KeyId,
 ) -> Result<(), ApplyError> {
-    let Some(key) = keys::key(context.state, id)?.filter(|key| key.state != KeyState::Withdrawn) else {
+    let Some(key) = computers::key(context.state, id)?.filter(|key| key.state != KeyState::Withdrawn) else {
         return Ok(());
     };
     let sources = KeySources::read(context.state, id)?;
@@ -215,14 +211,14 @@ pub(crate) fn withdraw_only(
 /// If the key that has `id` is withdrawn or undone, gives the id to its only remaining rival (a disputed key that was
 /// sent with the same id). Rivals that only the import `undone` has brought do not count. Returns whether the id moved.
 fn promote_sole_rival(context: &mut Context<'_>, id: KeyId, undone: RequestId) -> Result<bool, ApplyError> {
-    let Some(holder) = keys::key(context.state, id)? else { return Ok(false) };
+    let Some(holder) = computers::key(context.state, id)? else { return Ok(false) };
     let is_undone = KeySources::read(context.state, id)?.is_undone();
     if holder.state != KeyState::Withdrawn && !is_undone {
         return Ok(false);
     }
     let mut rivals = Vec::new();
     for rival in KeySources::read(context.state, id)?.rivals {
-        let Some(rival) = keys::key(context.state, rival)?.filter(|key| key.state == KeyState::Disputed)
+        let Some(rival) = computers::key(context.state, rival)?.filter(|key| key.state == KeyState::Disputed)
         else {
             continue;
         };
@@ -258,7 +254,7 @@ fn undo_machine(context: &mut Context<'_>, import: RequestId, id: &MachineId) ->
     // Clear the OU instead of restoring the former one, which may be outdated and give the wrong help desk access.
     if record.unit_import == Some(import) && need::names::may_regroup(context, &record, ("", None))? {
         let policy = policy::in_force(context.state)?;
-        edit_id(context, id, |access| {
+        edit(context, id, |access| {
             access.move_to_unit("", &policy);
             access.unit_import = None;
         })?;
@@ -266,9 +262,8 @@ fn undo_machine(context: &mut Context<'_>, import: RequestId, id: &MachineId) ->
     if !commands::undo(context, import, id)? || !record.rests_on(import) {
         return Ok(());
     }
-    let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
-    let users =
-        |edit: &AccessEdit| edit.access.people().into_iter().map(|(user, _)| user).collect::<Vec<_>>();
+    let mut edit = AccessEdit::without_caller(context, id)?;
+    let users = |edit: &AccessEdit| edit.access.users();
     life::commands::undo_source(context, &mut edit, import)?;
     let before = users(&edit);
     edit.users_before = Some(UsersBefore::of(context, &edit.access)?);

@@ -1,16 +1,16 @@
-//! Escrowed keys. A [`KeyRecord`] has the sealed secret and its [state](KeyState). [`MachineKey`] and [`OlderKey`] list
-//! the keys of each machine.
+//! Escrowed keys. A [`KeyRecord`] has the sealed secret and its [state](KeyState). Keys are
+//! [stored with their computers](crate::computers::keys::stored), and the [`KeyIndex`] finds them by their ids.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `rotation` | how a device replaces a key, and which keys of a machine are current |
+//! | `rotation` | how a device replaces a key |
 //! | `sources` | the imports that named a key, and the keys that share a secret |
 //! | `past` | the computers that a key has left |
 //! | `keyring`, `sealer` | the data keys, and how a rule seals a key for another id, machine or volume |
 //! | `prefix` | the first digits of a key id, as a recovery screen shows them |
 
 mod keyring;
-pub mod lookup;
+
 pub mod past;
 pub mod prefix;
 pub mod rotation;
@@ -24,11 +24,12 @@ use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
 
 pub use self::keyring::KeyringRecord;
-pub use self::lookup::{FIND_ROWS_MAX, history, key, keys_after, origin};
-use crate::state::rows::{joined, row, terminated};
+use crate::state::rows::row;
 
-/// Most keys of one machine that an escrow reads. Beyond that, the oldest are [archived](OlderKey).
+/// Most keys of one machine that an escrow reads. Beyond that, the oldest are archived.
 pub const KEYS_PER_MACHINE_MAX: usize = 1_024;
+/// Most rows read for one query. If there are more, the result is marked as truncated.
+pub const FIND_ROWS_MAX: usize = 10_000;
 /// Most sealed bytes of one command: enough for the largest secret with its package, and a quarter of the
 /// largest command.
 pub const SEALED_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;
@@ -69,11 +70,9 @@ impl KeyRecord {
     }
 }
 
-/// What happened to a key since it was escrowed, apart from its state. Absent as long as nothing did.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// What happened to a key since it was escrowed, apart from its state.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyHistory {
-    /// The key.
-    pub key_id: KeyId,
     /// When it was first revealed. Also `None` if that was before the cluster recorded it.
     pub disclosed_at: Option<Timestamp>,
     /// When it was retired.
@@ -84,67 +83,76 @@ pub struct KeyHistory {
 }
 
 impl KeyHistory {
-    /// The history of a key to which nothing has happened.
-    pub(crate) fn none(key_id: KeyId) -> Self {
-        Self { key_id, disclosed_at: None, retired_at: None, replaced_by: None }
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
     }
 }
 
-/// What the source of an imported key says about it.
+/// A key with its history. It is encoded without the id of its computer, which the row around it has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyOrigin {
-    /// The key.
-    pub key_id: KeyId,
-    /// When it was made, or when the source stored it.
-    pub made_at: Timestamp,
+pub struct StoredKey {
+    /// The key; its secret is sealed.
+    #[serde(with = "WithoutMachine")]
+    pub key: KeyRecord,
+    /// Its history.
+    #[serde(default, skip_serializing_if = "KeyHistory::is_empty")]
+    pub history: KeyHistory,
+    /// When it was made, or when its source stored it, if an import has said so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub made_at: Option<Timestamp>,
 }
 
-/// Index row: a key of a machine.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "KeyRecord")]
+struct WithoutMachine {
+    id: KeyId,
+    #[serde(skip, default = "MachineId::none")]
+    machine: MachineId,
+    volume: VolumeId,
+    kind: SecretKind,
+    sealed: Sealed,
+    sealed_package: Option<Sealed>,
+    fingerprint: Fingerprint,
+    state: KeyState,
+    escrowed_at: Timestamp,
+    escrowed_by: Identity,
+    position: LogPosition,
+}
+
+impl From<KeyRecord> for StoredKey {
+    fn from(key: KeyRecord) -> Self {
+        Self { key, history: KeyHistory::default(), made_at: None }
+    }
+}
+
+impl StoredKey {
+    /// When it was made, if an import has given a date; otherwise when it was escrowed.
+    pub fn age(&self) -> Timestamp {
+        self.made_at.map_or(self.key.escrowed_at, |made_at| made_at.min(self.key.escrowed_at))
+    }
+}
+
+/// Index row: where the key with an id is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MachineKey {
-    /// The machine.
+pub struct KeyIndex {
+    /// The key.
+    pub id: KeyId,
+    /// Its computer.
     pub machine: MachineId,
-    /// Its key.
-    pub key_id: KeyId,
-    /// The key's fingerprint, so that an equal secret is found without reading every key.
+    /// Its fingerprint, by which two states are compared without reading every key.
     pub fingerprint: Fingerprint,
+    /// The log entry that has brought it.
+    pub position: LogPosition,
+    /// Whether it is archived.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_archived: bool,
 }
 
-impl MachineKey {
-    /// The row keys of all keys of `machine` begin with this.
-    pub fn prefix(machine: &MachineId) -> Vec<u8> {
-        terminated(machine.as_str())
-    }
-
-    /// The row key of one key of `machine`.
-    pub fn row_key(machine: &MachineId, key_id: KeyId) -> Vec<u8> {
-        joined(Self::prefix(machine), key_id.0.as_bytes())
-    }
-}
-
-/// Index row: an archived key of a machine. The key is stored and found as before, but escrows do not read these rows,
-/// however many there are.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OlderKey {
-    /// The machine.
-    pub machine: MachineId,
-    /// Counts the archived keys of this machine, from 1.
-    pub number: u64,
-    /// The key.
-    pub key_id: KeyId,
-    /// When it was archived.
-    pub at: Timestamp,
-}
-
-impl OlderKey {
-    /// The row keys of all such keys of `machine` begin with this. The last one comes first.
-    pub fn prefix(machine: &MachineId) -> Vec<u8> {
-        terminated(machine.as_str())
-    }
-
-    /// The row key of the key with this number.
-    pub fn row_key(machine: &MachineId, number: u64) -> Vec<u8> {
-        joined(Self::prefix(machine), &(u64::MAX - number).to_be_bytes())
+impl KeyIndex {
+    /// The row for `key`.
+    pub fn of(key: &KeyRecord, is_archived: bool) -> Self {
+        let KeyRecord { id, fingerprint, position, .. } = *key;
+        Self { id, machine: key.machine.clone(), fingerprint, position, is_archived }
     }
 }
 
@@ -158,8 +166,4 @@ pub(crate) fn is_in_use(key: &KeyRecord) -> bool {
     key.kind.opens_volume() && matches!(key.state, KeyState::Active | KeyState::Disclosed)
 }
 
-row!(MachineKey, MachineKey, |row| Self::row_key(&row.machine, row.key_id), of machine);
-row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number), of machine);
-row!(KeyHistory, KeyHistory, |history| history.key_id.row_key());
-row!(KeyOrigin, KeyOrigin, |origin| origin.key_id.row_key());
-row!(KeyRecord, Key, |key| key.id.row_key(), of machine);
+row!(KeyIndex, Key, |index| index.id.row_key(), of machine);

@@ -15,39 +15,16 @@
 //! A report that lists the protectors of each volume counts as a confirmation if a rotation is owed. Keys
 //! that are no longer listed are retired, as far as there is a newer one.
 
-use strongroom_values::ids::{KeyId, MachineId, Timestamp};
+use strongroom_values::ids::Timestamp;
 use strongroom_values::key_state::KeyState;
-use strongroom_values::order::Order as _;
 
-use super::{FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, MachineKey, OlderKey, lookup};
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::keys::StoredKey;
 
 /// Most pending keys of one volume and kind. A device that never confirms leaves them behind. Beyond the
 /// limit the oldest is retired. It can still be revealed, and confirmed unless a newer one was.
 pub const PENDING_PER_VOLUME_MAX: usize = 8;
 
-/// A key of a machine, with its history.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MachineKeyState {
-    /// The key; its secret is sealed.
-    pub key: KeyRecord,
-    /// Its history.
-    pub history: KeyHistory,
-}
-
-impl MachineKeyState {
-    /// Reads the history of `key`. An active key has none, and most keys are active, so they need no read.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn of(rows: &dyn Rows, key: KeyRecord) -> Result<Self, StateError> {
-        let history = match key.state {
-            KeyState::Active => KeyHistory::none(key.id),
-            _ => lookup::history(rows, key.id)?,
-        };
-        Ok(Self { key, history })
-    }
-
+impl StoredKey {
     /// Whether the device may be using this key without having confirmed it.
     pub fn is_unconfirmed(&self) -> bool {
         match self.key.state {
@@ -60,7 +37,7 @@ impl MachineKeyState {
     /// The state of the key at `at`; `None` if it was not escrowed yet. The time of a confirmation is not
     /// stored, so a key counts as confirmed since its escrow.
     pub fn state_as_of(&self, at: Timestamp) -> Option<KeyState> {
-        let Self { key, history } = self;
+        let Self { key, history, .. } = self;
         if key.escrowed_at > at {
             return None;
         }
@@ -88,68 +65,4 @@ impl MachineKeyState {
             && other.history.replaced_by.is_none()
             && !(old.state.is_disputed_or_withdrawn() || new.state.is_disputed_or_withdrawn())
     }
-}
-
-/// The keys of `machine` that may still open something, in the order of their ids. Keys that are [archived](OlderKey),
-/// disputed or withdrawn are not among them.
-///
-/// # Errors
-/// [`StateError`] if the storage fails or a key is missing.
-pub fn keys_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<MachineKeyState>, StateError> {
-    let mut keys = recent_keys_of(rows, machine)?;
-    keys.retain(|known| !known.key.state.is_disputed_or_withdrawn());
-    Ok(keys)
-}
-
-/// As [`keys_of`], with the disputed and the withdrawn ones.
-///
-/// # Errors
-/// As [`keys_of`].
-pub fn recent_keys_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<MachineKeyState>, StateError> {
-    let index: Vec<MachineKey> = rows.rows(&MachineKey::prefix(machine), None, KEYS_PER_MACHINE_MAX)?;
-    index.iter().map(|row| key_of(rows, row.key_id)).collect()
-}
-
-/// All keys of `machine`, including the last [`FIND_ROWS_MAX`] archived ones.
-///
-/// # Errors
-/// As [`keys_of`].
-pub fn all_keys_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<MachineKeyState>, StateError> {
-    let mut keys = recent_keys_of(rows, machine)?;
-    keys.extend(archived_keys_of(rows, machine, FIND_ROWS_MAX)?);
-    keys.order_by_key(|known| known.key.id);
-    Ok(keys)
-}
-
-/// The last `limit` archived keys of `machine`, in any state.
-pub(crate) fn archived_keys_of(
-    rows: &dyn Rows,
-    machine: &MachineId,
-    limit: usize,
-) -> Result<Vec<MachineKeyState>, StateError> {
-    let index: Vec<OlderKey> = rows.rows(&OlderKey::prefix(machine), None, limit)?;
-    index.iter().map(|row| key_of(rows, row.key_id)).collect()
-}
-
-/// Up to `limit` keys of `machine`, in any state. Once these are gone, the next call gives others.
-///
-/// # Errors
-/// As [`keys_of`].
-pub(crate) fn first_keys_of(
-    rows: &dyn Rows,
-    machine: &MachineId,
-    limit: usize,
-) -> Result<Vec<KeyRecord>, StateError> {
-    let recent: Vec<MachineKey> = rows.rows(&MachineKey::prefix(machine), None, limit)?;
-    let older: Vec<OlderKey> = rows.rows(&OlderKey::prefix(machine), None, limit)?;
-    let ids = recent.iter().map(|row| row.key_id).chain(older.iter().map(|row| row.key_id));
-    ids.take(limit).map(|id| rows.required(&id.row_key())).collect()
-}
-
-/// The key with this id, which must be there.
-///
-/// # Errors
-/// As [`keys_of`].
-pub fn key_of(rows: &dyn Rows, id: KeyId) -> Result<MachineKeyState, StateError> {
-    MachineKeyState::of(rows, rows.required(&id.row_key())?)
 }

@@ -4,12 +4,12 @@ use std::mem::take;
 
 use strongroom_values::words::TpmState;
 
-use crate::computers::Computer;
+use crate::computers::Access;
+use crate::computers::access::FORMER_IDS_MAX;
 use crate::computers::devices::{KnownDevice, remember_key};
-use crate::computers::row::FORMER_IDS_MAX;
 use crate::keys::past::KEPT_PATTERNS_MAX;
 
-impl Computer {
+impl Access {
     /// Adds the contents of `other`, which is the same computer under another ID.
     pub(crate) fn absorb(&mut self, mut other: Self) {
         self.note_installations_after(&other);

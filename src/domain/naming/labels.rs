@@ -8,20 +8,19 @@ use strongroom_values::refusal::Refusal;
 
 use super::merge;
 use crate::callers::Operation;
+use crate::computers::access::FORMER_IDS_MAX;
 use crate::computers::edit::AccessEdit;
-use crate::computers::inventory::InventoryRecord;
 use crate::computers::names::aliases::alias_rows;
 use crate::computers::names::labels::MachineLabel;
 use crate::computers::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
 use crate::computers::need::names::Naming;
-use crate::computers::row::FORMER_IDS_MAX;
 use crate::computers::scope::unit_awaits_undo;
 use crate::computers::{self, MACHINES_PER_ENTRY_MAX, basics, need, past};
 use crate::context::{ApplyError, Context, check_count};
 use crate::import_log::totals::ImportNotes;
 use crate::import_log::{self, is_importer};
 use crate::policy;
-use crate::state::{Row, RowsExt as _, StateExt as _};
+use crate::state::{Row, StateExt as _};
 
 pub(crate) fn apply(context: &mut Context<'_>, labels: &[MachineLabel]) -> Result<(), ApplyError> {
     check_count("labels", labels.len(), MACHINES_PER_ENTRY_MAX)?;
@@ -53,12 +52,11 @@ pub(crate) fn store(context: &mut Context<'_>, label: &MachineLabel) -> Result<(
     if is_import && id != id_by_name && label.renamed_machine(context.state)?.is_some() {
         adopt_name(context, &id_by_name, &id)?;
     }
-    let existing = computers::machine(context.state, &id)?;
-    let mut edit = AccessEdit::of(context, &id, existing.as_ref())?;
-    if existing.is_none() {
+    let is_new = basics::add_if_new(context, &id, context.at)?;
+    let mut edit = AccessEdit::of(context, &id)?;
+    if is_new {
         context.notes_mut::<ImportNotes>().namesakes += u64::from(id != id_by_name);
         basics::note_domain(context, &id, if domain.is_empty() { label.machine.parts().1 } else { domain })?;
-        basics::note_machine(context, None, &id)?;
     }
     let name = if label.name.is_empty() && id != id_by_name { label.machine.as_str() } else { &label.name };
     let serial = label.serial.as_ref().map_or("", MachineId::as_str);
@@ -71,12 +69,10 @@ pub(crate) fn store(context: &mut Context<'_>, label: &MachineLabel) -> Result<(
     } else if !name.is_empty() {
         edit.access.note_name(name);
         put_name(context, MachineName::reported(&id, name));
-        let mut description =
-            computers::inventory(context.state, &id)?.map(|row| row.description).unwrap_or_default();
+        let mut description = computers::inventory(context.state, &id)?.unwrap_or_default();
         if is_import && description.name.is_empty() {
             name.clone_into(&mut description.name);
-            let record = InventoryRecord { machine: id.clone(), description };
-            past::replace_inventory(context.state, &id, Some(&record), context.at)?;
+            past::replace_inventory(context.state, &id, Some(description), context.at)?;
         }
     }
     if let Some(serial) = label
@@ -100,7 +96,7 @@ pub(crate) fn store(context: &mut Context<'_>, label: &MachineLabel) -> Result<(
         && may_set_unit
         && !label.unit.is_empty()
         && (label.unit != edit.access.unit || unit_awaits_undo(context.state, &id)?)
-        && (existing.is_none() || need::names::may_regroup(context, &edit.access, (&label.unit, None))?)
+        && (is_new || need::names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
         edit.access.move_to_unit(&label.unit, &*policy::in_force(context.state)?);
         edit.access.unit_import = import_log::current(context);
@@ -115,7 +111,7 @@ fn adopt_name(context: &mut Context<'_>, name: &MachineId, id: &MachineId) -> Re
         // The record under the new name has no keys, so the merge needs no resealing.
         return merge::join(context, name, id);
     }
-    let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
+    let mut edit = AccessEdit::without_caller(context, id)?;
     if edit.access.former_ids.len() < FORMER_IDS_MAX {
         edit.access.former_ids.push(name.clone());
         put_name(context, alias_rows(id, name).find(|row| !row.is_told));

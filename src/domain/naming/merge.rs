@@ -8,22 +8,20 @@ use strongroom_values::typed::lower;
 use crate::approvals::{RequestedAction, endings};
 use crate::compliance::upload;
 use crate::computers::devices::enrolled::has_no_device;
-use crate::computers::edit::{AccessEdit, edit_id, indexed_users};
+use crate::computers::edit::{AccessEdit, edit};
 use crate::computers::exemption::Exemption;
-use crate::computers::inventory::InventoryRecord;
 use crate::computers::keys::{batch, shared};
 use crate::computers::names::MachineName;
 use crate::computers::names::aliases::{self, index_rows};
 use crate::computers::need::keep;
 use crate::computers::past::{self, Fact, MachinePast};
-use crate::computers::{self, Computer, ComputerEvent, MachineRecord, UserMachine, access_of, basics, life};
+use crate::computers::{self, Access, Computer, ComputerEvent, access_of, basics, first_keys_of, life};
 use crate::context::{ApplyError, Context};
 use crate::filing::misfiled;
 use crate::filing::refile::{self, REFILED_PER_ENTRY_MAX};
-use crate::keys::rotation::first_keys_of;
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::KeySources;
-use crate::keys::{self, KeyRecord, SEALED_PER_ENTRY_MAX_BYTES};
+use crate::keys::{KeyRecord, SEALED_PER_ENTRY_MAX_BYTES};
 use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
 
 /// Renames `from`. The old name becomes free for another computer, unless a device has enrolled or checked in under it.
@@ -89,7 +87,7 @@ fn move_all(
                 .for_each(|claim| claim.machine = into.clone());
             context.state.put(&sources);
         }
-        edit_id(context, into, |access| {
+        edit(context, into, |access| {
             keys.iter().for_each(|key| access.copy_restrictions(&from_record, key.id));
         })?;
         if is_partial {
@@ -98,8 +96,8 @@ fn move_all(
     }
     begin(context, from, into, is_rename)?;
     let (from_past, from_names) =
-        (MachinePast::read(context.state, from)?, past::names(context.state, from)?);
-    join_rest(context, context.state.required(&from.row_key())?, into, is_rename || keeps_name)?;
+        (MachinePast::read(context.state, from)?, computers::required(context.state, from)?.grouped_names());
+    join_rest(context, &*computers::required(context.state, from)?, into, is_rename || keeps_name)?;
     if is_rename {
         // What the steps of the rename have recorded under the new name is not the computer's past.
         past::delete(context.state, into)?;
@@ -115,7 +113,7 @@ fn move_all(
     }
     let mut fingerprints = Vec::from_iter(keys.iter().map(|key| key.fingerprint));
     for id in access_of(context, into)?.shared {
-        fingerprints.extend(keys::key(context.state, id)?.map(|key| key.fingerprint));
+        fingerprints.extend(computers::key(context.state, id)?.map(|key| key.fingerprint));
     }
     Ok(fingerprints
         .into_iter()
@@ -129,9 +127,9 @@ fn begin(
     into: &MachineId,
     is_rename: bool,
 ) -> Result<(), StateError> {
-    let (existing, from_record) = (computers::machine(context.state, into)?, access_of(context, from)?);
-    basics::note_machine(context, existing, into)?;
-    edit_id(context, into, |access| {
+    let from_record = access_of(context, from)?;
+    basics::add_if_new(context, into, context.at)?;
+    edit(context, into, |access| {
         if access.absorbing.replace(from.clone()).is_none() && is_rename {
             access.life = from_record.life;
         }
@@ -152,15 +150,15 @@ fn next_keys(context: &Context<'_>, machine: &MachineId) -> Result<Vec<KeyRecord
 /// `from` is not retired and `may_reactivate` is set.
 fn join_rest(
     context: &mut Context<'_>,
-    from: MachineRecord,
+    from: &Computer,
     into: &MachineId,
     may_reactivate: bool,
 ) -> Result<(), StateError> {
-    let machine: MachineRecord = context.state.required(&into.row_key())?;
-    past::join(context.state, &from, &machine)?;
-    let domain = delete_names(context, &from.id)?;
-    let mut edit = AccessEdit::without_caller(context, &machine)?;
-    let mut from_record = Computer::read(context.state, &from.id)?;
+    let target = computers::required(context.state, into)?;
+    past::join(context.state, from, &target)?;
+    let domain = computers::names::domain_of(context.state, &from.id)?;
+    let mut edit = AccessEdit::without_caller(context, into)?;
+    let mut from_record = from.access.clone();
     // A record has only one serial number. If that of `from` differs and keeps resolving to the computer, keep it as a
     // former id, so that a release or a purge frees it.
     if let Some((into_serial, from_serial)) = edit.access.serial.as_ref().zip(from_record.serial.clone())
@@ -182,63 +180,37 @@ fn join_rest(
     [&from.id, into]
         .into_iter()
         .try_for_each(|id| endings::strike(context, &RequestedAction::EndLoss, id))?;
-    for user in indexed_users(context.state, &from)?.values() {
-        context.state.delete::<UserMachine>(&UserMachine::row_key(user, &from.id));
-    }
-    context.state.delete::<Computer>(&from.id.row_key());
-    join_records(context, (from, &domain), machine)?;
+    join_records(context, from, into)?;
+    basics::delete(context.state, &from.id)?;
+    basics::note_domain(context, into, &domain)?;
+    index_rows(context.state, into)?.iter().for_each(|name| context.state.put(name));
     edit.finish(context)
 }
 
-/// Deletes the index rows for a computer's names, and returns its domain.
-fn delete_names(context: &mut Context<'_>, id: &MachineId) -> Result<String, StateError> {
-    let domain = computers::names::domain_of(context.state, id)?;
-    for name in index_rows(context.state, id)? {
-        context.state.delete::<MachineName>(&name.key());
+/// Moves the dates, the reports, the inventory and the exemption of `from` to `into`.
+fn join_records(context: &mut Context<'_>, from: &Computer, into: &MachineId) -> Result<(), StateError> {
+    computers::change(context.state, into, |computer| {
+        computer.first_seen = computer.first_seen.min(from.first_seen);
+        let owed = [computer.rotation_owed_since, from.rotation_owed_since];
+        computer.rotation_owed_since = owed.into_iter().flatten().min();
+    })?;
+    upload::join(context, &from.id, into)?;
+    if let Some(theirs) = &from.inventory {
+        let own = computers::inventory(context.state, into)?;
+        let description = own.map_or_else(|| theirs.clone(), |own| own.or(theirs));
+        past::replace_inventory(context.state, into, Some(description), context.at)?;
     }
-    Ok(domain)
-}
-
-/// Moves the reports, the inventory, the exemption and the `domain` of `from` to `machine`, and deletes `from`.
-fn join_records(
-    context: &mut Context<'_>,
-    (from, domain): (MachineRecord, &str),
-    mut machine: MachineRecord,
-) -> Result<(), StateError> {
-    let (id, into) = (from.id, &machine.id.clone());
-    for user in &from.users {
-        context.state.delete::<UserMachine>(&UserMachine::row_key(user, &id));
-    }
-    machine.first_seen = machine.first_seen.min(from.first_seen);
-    let owed = [machine.rotation_owed_since, from.rotation_owed_since];
-    machine.rotation_owed_since = owed.into_iter().flatten().min();
-    context.state.put(&machine);
-    context.state.delete::<MachineRecord>(&id.row_key());
-
-    upload::join(context, &id, into)?;
-    if let Some(from_inventory) = computers::inventory(context.state, &id)? {
-        let into_description = computers::inventory(context.state, into)?.map(|row| row.description);
-        let description = into_description.map_or_else(
-            || from_inventory.description.clone(),
-            |into_description| into_description.or(&from_inventory.description),
-        );
-        let record = InventoryRecord { machine: into.clone(), description };
-        past::replace_inventory(context.state, into, Some(&record), context.at)?;
-        context.state.delete::<InventoryRecord>(&id.row_key());
-    }
-    if let Some(exemption) = computers::exemption(context.state, &id)? {
-        context.state.delete::<Exemption>(&id.row_key());
+    if let Some(exemption) = computers::exemption(context.state, &from.id)? {
+        context.state.delete::<Exemption>(&from.id.row_key());
         if computers::exemption(context.state, into)?.is_none() {
             context.state.put(&Exemption { machine: into.clone(), ..exemption });
         }
     }
-    basics::note_domain(context, into, domain)?;
-    index_rows(context.state, into)?.iter().for_each(|name| context.state.put(name));
     Ok(())
 }
 
 /// Points the index rows for the serial number, former ids and other names of `from` at `into`.
-fn move_labels(context: &mut Context<'_>, from: &Computer, into: &MachineId) -> Result<(), StateError> {
+fn move_labels(context: &mut Context<'_>, from: &Access, into: &MachineId) -> Result<(), StateError> {
     for row in aliases::name_rows(from) {
         if context.state.row::<MachineName>(&row.key())?.is_some() {
             context.state.delete::<MachineName>(&row.key());

@@ -7,8 +7,7 @@ use strongroom_values::ids::MachineId;
 use crate::computers::devices::enrolled::devices_of;
 use crate::computers::names::labels::{MachineLabel, is_same};
 use crate::computers::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, is_same_domain, resolve};
-use crate::computers::{self, Computer};
-use crate::keys::rotation::first_keys_of;
+use crate::computers::{self, Access, first_keys_of};
 use crate::policy;
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -40,12 +39,12 @@ impl MachineLabel {
         }
         if !is_new {
             let id = named.clone().id();
-            let known = computers::shared_access(rows, &id)?;
-            let has_serial = |computer: &Computer| {
+            let known = computers::machine(rows, &id)?;
+            let has_serial = |computer: &Access| {
                 computer.serial.as_ref().is_none_or(|stored| is_same(stored, serial))
                     || computer.listed_serial.as_ref().is_some_and(|old| is_same(old, serial))
             };
-            if known.as_deref().is_none_or(has_serial) {
+            if known.is_none_or(|known| has_serial(&known.access)) {
                 return Ok(named);
             }
         }

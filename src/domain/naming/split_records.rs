@@ -9,8 +9,7 @@ use strongroom_values::typed::lower;
 
 use crate::computers::devices::enrolled::devices_of;
 use crate::computers::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, resolve};
-use crate::computers::{access, compliance};
-use crate::keys::rotation::first_keys_of;
+use crate::computers::{access, compliance, first_keys_of};
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most keys of the new record that are compared with the report.

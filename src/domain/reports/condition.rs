@@ -24,10 +24,10 @@ named!(Condition, "condition":
 impl Condition {
     /// Whether the machine of `bundle` is in this condition now.
     pub(super) fn holds_for(self, bundle: &Bundle) -> bool {
-        let life = bundle.access.as_ref().map(|access| &access.life);
-        let is_retired = life.is_some_and(|life| life.retirement().is_some());
+        let life = &bundle.machine.access.life;
+        let is_retired = life.retirement().is_some();
         match self {
-            Self::Lost => life.is_some_and(|life| life.loss.is_some()),
+            Self::Lost => life.loss.is_some(),
             Self::Retired => is_retired,
             Self::RotationDue => !is_retired && bundle.machine.rotation_owed_since.is_some(),
         }

@@ -29,13 +29,12 @@ impl Bundle {
         if past.is_some_and(|past| past < self.machine.first_seen) {
             return Users::default();
         }
-        fact!(self, Users, past, |users| users.clone(), Users::of(&self.machine, self.access.as_ref()))
-            .unwrap_or_default()
+        fact!(self, Users, past, |users| users.clone(), Users::of(&self.machine.access)).unwrap_or_default()
     }
 
     /// What decides about its groups.
     pub(super) fn targets_at(&self, past: Option<Timestamp>) -> Option<PatternTargets> {
-        let present = self.targets();
+        let present = self.machine.targets();
         Some(PatternTargets {
             machine_names: fact!(self, Names, past, |names| names.clone(), present.machine_names)?,
             units: fact!(self, Unit, past, |unit| units(unit), present.units)?,
@@ -44,30 +43,29 @@ impl Bundle {
     }
 
     pub(super) fn sender_at(&self, past: Option<Timestamp>) -> Option<Sender> {
-        fact!(
-            self,
-            Sender,
-            past,
-            |sender| *sender,
-            self.access.as_ref().map(|own| own.sender).unwrap_or_default()
-        )
+        fact!(self, Sender, past, |sender| *sender, self.machine.access.sender)
     }
 
     pub(super) fn has_own_agent_at(&self, past: Option<Timestamp>) -> Option<bool> {
-        let present = self.compliance.as_ref().is_some_and(|record| record.report.is_from_own_agent());
+        let present = self.machine.report.as_ref().is_some_and(|record| record.report.is_from_own_agent());
         fact!(self, OwnAgent, past, |is_own| *is_own, present)
     }
 
     /// Whether its report came from an unverified device.
     pub(super) fn is_doubted_at(&self, past: Option<Timestamp>) -> Option<bool> {
-        let doubt =
-            fact!(self, Doubt, past, |doubt| Some(*doubt), self.agent.as_ref().and_then(|own| own.doubt))?;
+        let doubt = fact!(
+            self,
+            Doubt,
+            past,
+            |doubt| Some(*doubt),
+            self.machine.agent.as_ref().and_then(|own| own.doubt)
+        )?;
         Some(doubt.is_some_and(|doubt| past.map_or(doubt.until.is_none(), |past| doubt.covers(past))))
     }
 
     /// The last reports of its other devices.
     pub(super) fn other_reports_at(&self, past: Option<Timestamp>) -> Option<Vec<&OtherReport>> {
-        let present = self.agent.as_ref().map_or(&[][..], |own| &own.other_reports);
+        let present = self.machine.agent.as_ref().map_or(&[][..], |own| &own.other_reports);
         let reports = fact!(self, OtherReports, past, |reports| &reports[..], present)?;
         let is_by_then =
             |other: &&OtherReport| past.is_none_or(|past| other.at.0 / DAY_MS <= past.0 / DAY_MS);
@@ -80,14 +78,14 @@ impl Bundle {
 
     /// A loss counts from the date that the officer gave, even if it was reported later.
     pub(super) fn is_lost_at(&self, past: Option<Timestamp>) -> bool {
-        let present = self.access.as_ref().and_then(|own| own.life.loss.as_ref());
+        let present = self.machine.access.life.loss.as_ref();
         let Some(past) = past else { return present.is_some() };
         present.is_some_and(|loss| loss.at <= past)
             || self.past.losses().any(|(loss, until)| (loss.at..until).contains(&past))
     }
 
     pub(super) fn is_retired_at(&self, past: Option<Timestamp>) -> bool {
-        let Some(life) = self.access.as_ref().map(|own| &own.life) else { return false };
+        let life = &self.machine.access.life;
         let Some(past) = past else { return life.retirement().is_some() };
         self.past.retirements().chain(&life.retirements).any(|retirement| retirement.covers(past))
     }

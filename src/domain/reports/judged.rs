@@ -12,14 +12,14 @@ use super::row::Cell;
 use crate::compliance::findings::{findings_of_keys, findings_with_errors};
 use crate::compliance::policy::asks_for_pin;
 use crate::compliance::rules::{PolicyInForce, ReportRules};
-use crate::compliance::verdict::{verdict, verdict_without_facts};
+use crate::compliance::verdict::verdict_without_facts;
 use crate::compliance::{self, CompliancePolicy, Evidence, Finding, KeyFacts, Reason, Verdict};
 use crate::computers::devices::agent_record::{AgentRecord, OtherReport};
 use crate::computers::exemption::{Exemption, ExemptionGrant};
 use crate::computers::past::Users;
 use crate::computers::reported::{ComplianceRecord, DevicePolicy, MachineState, StateAt, VolumeReport};
 use crate::enrolment::RevokedKeys;
-use crate::keys::rotation::MachineKeyState;
+use crate::keys::StoredKey;
 use crate::reports::Bundle;
 
 /// A machine with its verdict.
@@ -44,16 +44,16 @@ impl<'a> JudgedMachine<'a> {
     /// Judges a machine. `None` if the machine was not known at that time.
     pub fn new(bundle: &'a Bundle, query: &'a MachineQuery, rules: &'a ReportRules) -> Option<Self> {
         let MachineQuery { at, as_of, .. } = *query;
-        let (Bundle { machine, contact, compliance, .. }, past) = (bundle, query.past());
+        let (Bundle { machine, contact, .. }, past) = (bundle, query.past());
         let state_at = match as_of {
             true => StateAt::then(&bundle.changes, contact.as_ref(), at),
-            false => StateAt::now(compliance.as_ref(), contact.as_ref()),
+            false => StateAt::now(machine.report.as_ref(), contact.as_ref()),
         };
         // A late report may cover a time before the machine was first seen.
         if as_of && machine.first_seen > at && state_at.state.is_none() {
             return None;
         }
-        let facts = |known: &MachineKeyState| KeyFacts::of(&known.key, query.key_state(known)?);
+        let facts = |known: &StoredKey| KeyFacts::of(&known.key, query.key_state(known)?);
         let keys: Vec<KeyFacts> = bundle.keys.iter().filter_map(facts).collect();
         let rotation_owed_since = machine.rotation_owed_since.filter(|since| *since <= at);
         let in_force = rules.at(past);
@@ -71,16 +71,15 @@ impl<'a> JudgedMachine<'a> {
             exemption: bundle.exemption_at(past),
         };
         // Only the newest report of the agent, and the last recovery, are kept.
-        let agent = bundle.agent.as_ref().filter(|_| !as_of);
+        let agent = bundle.machine.agent.as_ref().filter(|_| !as_of);
         let errors = agent.and_then(|agent| agent.report.as_ref()).map_or(&[][..], |own| &own.errors);
-        let (verdict, mut findings) = match (&basis, &bundle.access) {
-            (None, _) => (verdict_without_facts(&evidence), Vec::new()),
-            (Some(_), None) => (verdict(&evidence), findings_with_errors(&evidence, errors)),
-            (Some(basis), Some(access)) => {
+        let (verdict, mut findings) = match &basis {
+            None => (verdict_without_facts(&evidence), Vec::new()),
+            Some(basis) => {
                 let (worst, findings) = compliance::devices::judge(
                     &evidence,
                     errors,
-                    access,
+                    &machine.access,
                     basis.is_doubted,
                     &basis.other_reports,
                 );
@@ -90,7 +89,7 @@ impl<'a> JudgedMachine<'a> {
         };
         // Which keys were disputed or unproved in the past is not known.
         if !as_of {
-            let of_keys = findings_of_keys(bundle.access.as_ref(), &bundle.keys, at);
+            let of_keys = findings_of_keys(&machine.access, &bundle.keys, at);
             // The finding of a key says more than that of a device.
             findings.retain(|own| of_keys.iter().all(|of_key| of_key.kind != own.kind));
             findings.extend(of_keys);
@@ -160,7 +159,7 @@ impl<'a> JudgedMachine<'a> {
     /// The newest report, unless it is later than the time in question. Older reports are not kept, only
     /// their states.
     fn record(&self) -> Option<&'a ComplianceRecord> {
-        let record = self.bundle.compliance.as_ref();
+        let record = self.bundle.machine.report.as_ref();
         record.filter(|record| !self.query.as_of || record.at <= self.at)
     }
 
@@ -175,7 +174,7 @@ impl<'a> JudgedMachine<'a> {
 
     /// The text of the device's error. Only that of the newest error is kept.
     pub fn error_text(&self) -> Option<&'a str> {
-        let record = self.bundle.compliance.as_ref().filter(|_| self.state_at.is_newest)?;
+        let record = self.bundle.machine.report.as_ref().filter(|_| self.state_at.is_newest)?;
         Some(&record.report.error.as_ref()?.text)
     }
 
@@ -344,7 +343,7 @@ impl MachineQuery {
     }
 
     /// The state of a key. `None` if the report asks about a time before its escrow.
-    pub(super) fn key_state(&self, known: &MachineKeyState) -> Option<KeyState> {
+    pub(super) fn key_state(&self, known: &StoredKey) -> Option<KeyState> {
         match self.as_of {
             true => known.state_as_of(self.at),
             // The clock of the caller may be a little behind that of the escrow.
@@ -369,8 +368,8 @@ impl ExemptionSummary {
 
 /// The description of a machine. Its own report takes precedence over imports.
 pub(super) fn description(bundle: &Bundle) -> Option<Description> {
-    let imported = bundle.inventory.as_ref().map(|record| &record.description);
-    match bundle.compliance.as_ref().map(|record| Description::from(&record.report)) {
+    let imported = bundle.machine.inventory.as_ref();
+    match bundle.machine.report.as_ref().map(|record| Description::from(&record.report)) {
         Some(reported) => Some(reported.or(imported.unwrap_or(&Description::default()))),
         None => imported.cloned(),
     }

@@ -51,13 +51,11 @@ pub(super) fn row(judged: &JudgedMachine<'_>) -> Option<Vec<Cell>> {
 /// `None` if the machine has no imported keys.
 pub(super) fn progress(judged: &JudgedMachine<'_>) -> Option<Progress> {
     let (access, keys) =
-        (judged.bundle.access.as_ref(), || judged.bundle.keys.iter().map(|known| &known.key));
+        (&judged.bundle.machine.access, || judged.bundle.keys.iter().map(|known| &known.key));
     let imported =
         keys().filter(|key| key.escrowed_by.role == Role::Importer && key.state != KeyState::Withdrawn);
     let is_proved = |key: &&KeyRecord| {
-        let is_sent = access.map_or(key.escrowed_by.role == Role::Agent, |access| {
-            !access.is_only_imported(key) && !access.withheld.contains(&key.id)
-        });
+        let is_sent = !access.is_only_imported(key) && !access.withheld.contains(&key.id);
         is_sent && key.kind.opens_volume() && matches!(key.state, KeyState::Active | KeyState::Disclosed)
     };
     let (imported, proved) = (imported.count() as u64, keys().filter(is_proved).count() as u64);

@@ -38,7 +38,7 @@ pub mod recovery;
 pub mod row;
 pub mod waiting;
 
-pub use self::bundle::{Bundle, without_secrets};
+pub use self::bundle::{Bundle, remove_secret};
 pub use self::condition::Condition;
 use self::enterprise::Overview;
 use self::judged::JudgedMachine;

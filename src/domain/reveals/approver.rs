@@ -14,7 +14,7 @@ use crate::approvals::reveal::{Approval, gone};
 use crate::approvals::{self, Request, endings};
 use crate::callers::Operation;
 use crate::callers::source::Source;
-use crate::computers::edit::edit_id;
+use crate::computers::edit::edit;
 use crate::context::{ApplyError, Context};
 use crate::people::setup;
 use crate::state::{Rows, StateExt as _};
@@ -99,7 +99,7 @@ pub(crate) fn decide(
         granted: decide.granted,
     });
     if let Some(Confirmation { user, key, assignments }) = confirmation {
-        edit_id(context, &key.machine, |computer| computer.assignments = assignments)?;
+        edit(context, &key.machine, |computer| computer.assignments = assignments)?;
         context.audit(TieEvent::UserAdded { machine: key.machine, user, key_id: Some(key.id) });
     }
     if decide.granted {

@@ -8,9 +8,9 @@ use strongroom_values::refusal::Refusal;
 
 use crate::approvals::reveal::{Approval, gone};
 use crate::callers::reason::Reason;
-use crate::computers::Computer;
 use crate::computers::need::is_lost;
-use crate::keys::{self, KeyRecord};
+use crate::computers::{self, Access, key_of};
+use crate::keys::KeyRecord;
 use crate::state::{Rows, StateError};
 use crate::ties::account::Account;
 use crate::ties::assignments::{Assignment, Assignments};
@@ -54,9 +54,10 @@ impl Briefing {
         approver: &Identity,
         at: Timestamp,
     ) -> Result<Self, StateError> {
-        let key = keys::key(rows, request.key_id)?.filter(|_| approver.person() != request.asked_by.person());
+        let key =
+            computers::key(rows, request.key_id)?.filter(|_| approver.person() != request.asked_by.person());
         let Some(key) = key else { return Ok(Self::default()) };
-        let computer = Computer::read(rows, &key.machine)?;
+        let computer = Access::read(rows, &key.machine)?;
         let account = request.recipient().map(|user| Account::named(rows, &user)).transpose()?;
 
         let mut assignments = Vec::from_iter(computer.assignments.iter());
@@ -74,7 +75,7 @@ impl Briefing {
         }
 
         let usable = DriveKey::all_of(rows, &key.machine)?;
-        let is_outdated = keys::history(rows, key.id)?.replaced_by.is_some()
+        let is_outdated = key_of(rows, key.id)?.history.replaced_by.is_some()
             || usable.iter().any(|own| own.id == key.id && !own.is_newest_among(&usable));
         let reason = account.map(|account| computer.reason(rows, &account, &key, at)).transpose()?;
         let confirmed = Confirmation::of(rows, request, approver, at)?.ok();
@@ -100,9 +101,9 @@ impl Confirmation {
         at: Timestamp,
     ) -> Result<Result<Self, Refusal>, StateError> {
         let refused = |why: &str| Ok(Err(cannot_confirm(why)));
-        let Some(key) = keys::key(rows, request.key_id)? else { return Ok(Err(gone(request.id))) };
+        let Some(key) = computers::key(rows, request.key_id)? else { return Ok(Err(gone(request.id))) };
         let Some(user) = request.recipient() else { return refused("the request names no user") };
-        let (mut computer, account) = (Computer::read(rows, &key.machine)?, Account::named(rows, &user)?);
+        let (mut computer, account) = (Access::read(rows, &key.machine)?, Account::named(rows, &user)?);
         if is_lost(rows, &key)? {
             return refused("the computer is reported lost or stolen");
         }

@@ -10,6 +10,8 @@
 //! | [`tallies`](super::tallies) | the counts of recent reveals and denials, for the limits |
 //! | `wave` | what the cluster's status shows about bulk reveals and limits |
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
 use strongroom_values::refusal::Refusal;
@@ -22,9 +24,9 @@ use crate::callers::reason::{EndCause, Reason};
 use crate::callers::{Operation, allows, must_name_user};
 use crate::computers::need::{is_lost, opened_by, requires_approval};
 use crate::computers::scope::Members;
-use crate::computers::{self, Computer, MachineRecord};
+use crate::computers::{self, Access, Computer};
+use crate::keys::KeyRecord;
 use crate::keys::sources::KeySources;
-use crate::keys::{self, KeyRecord};
 use crate::policy::document::{Policy, REVEALS_PER_DAY, RevealLimits};
 use crate::state::{Rows, RowsExt as _, StateError};
 use crate::ties::account::Account;
@@ -79,7 +81,7 @@ pub struct Granted {
     /// The key; its secret is sealed.
     pub key: KeyRecord,
     /// The key's computer.
-    pub machine: MachineRecord,
+    pub machine: Arc<Computer>,
     /// The approval that this uses up, if one was needed.
     pub approval: Option<Approval>,
 }
@@ -137,7 +139,7 @@ impl RepeatLimit {
             return Ok(false);
         }
         // A replica that lacks the key cannot show it anyway.
-        let Some(key) = keys::key(rows, asked.key_id)? else { return Ok(true) };
+        let Some(key) = computers::key(rows, asked.key_id)? else { return Ok(true) };
         let user = asked.beneficiary().filter(|_| !was_overruled);
         // The key of a lost computer is shown only with an approval, and never in self-service.
         if is_lost(rows, &key)? {
@@ -163,7 +165,7 @@ impl RevealRequest<'_> {
 
 /// Whether a loss has ended ties of the computer of `key` after the time `at`.
 fn was_lost_after(rows: &dyn Rows, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
-    let computer = Computer::read(rows, &key.machine)?;
+    let computer = Access::read(rows, &key.machine)?;
     let mut ends = computer.assignments.iter().filter_map(|own| own.tie(key.id)?.end);
     Ok(ends.any(|(ended_at, cause)| cause == EndCause::Lost && ended_at > at))
 }
@@ -178,7 +180,7 @@ pub fn tied_since(
     user: &UserName,
     at: Timestamp,
 ) -> Result<Option<Timestamp>, StateError> {
-    Computer::read(rows, &key.machine)?.tied_since(rows, &Account::named(rows, user)?, key, at)
+    Access::read(rows, &key.machine)?.tied_since(rows, &Account::named(rows, user)?, key, at)
 }
 
 /// Why `user` does or does not get `key`.
@@ -191,7 +193,7 @@ pub fn reason_for(
     user: &UserName,
     at: Timestamp,
 ) -> Result<Reason, StateError> {
-    Computer::read(rows, &key.machine)?.reason_in_full(rows, &Account::named(rows, user)?, key, at)
+    Access::read(rows, &key.machine)?.reason_in_full(rows, &Account::named(rows, user)?, key, at)
 }
 
 /// Decides a reveal. A refusal comes with the [`Denial`] that caused it, unless it says that the key does not exist. A
@@ -210,7 +212,7 @@ pub fn judge(
         Ok((Disclosure::Denied { refusal: denial.into(), machine, is_no_fault }, Some(denial)))
     };
     let may_recover = allows(role, Operation::Recover);
-    let Some(key) = rows.row::<KeyRecord>(&asked.key_id.row_key())? else {
+    let Some(key) = computers::key(rows, asked.key_id)? else {
         // An end user or a help desk with a limited scope must not learn whether somebody else's key exists.
         return match role {
             _ if !may_recover => denied(Denial::Role(role), None),
@@ -225,7 +227,7 @@ pub fn judge(
     if let Some(denial) = check_scope(rows, &grounds.members, &key)? {
         return denied(denial, Some(key.machine));
     }
-    let machine: MachineRecord = rows.required(&key.machine.row_key())?;
+    let machine = computers::required(rows, &key.machine)?;
     let approval = rows.row::<Approval>(&Approval::row_key(key.id, &asked.by.person()))?;
     let approval = approval.filter(|approval| approval_matches(approval, asked));
     let overruled = approval.as_ref().and_then(|approval| approval.overruled);
@@ -302,15 +304,12 @@ impl Members {
         if !self.is_limited() {
             return Ok(true);
         }
-        keys::key(rows, key)?.map_or(Ok(false), |key| Ok(check_scope(rows, self, &key)?.is_none()))
+        computers::key(rows, key)?.map_or(Ok(false), |key| Ok(check_scope(rows, self, &key)?.is_none()))
     }
 }
 
-fn has_removed_user(rows: &dyn Rows, machine: &MachineRecord) -> Result<bool, StateError> {
-    let access = computers::access(rows, &machine.id)?;
-    Ok(access.is_some_and(|access| {
-        access.assignments.iter().any(|assignment| assignment.ended_by_officer().is_some())
-    }))
+fn has_removed_user(access: &Access) -> bool {
+    access.assignments.iter().any(|assignment| assignment.ended_by_officer().is_some())
 }
 
 /// Whether `approval` is for this request. The reason and the user must be the same, since they were approved
@@ -326,7 +325,7 @@ pub(crate) fn approval_matches(approval: &Approval, asked: &RevealRequest<'_>) -
 /// other users.
 fn check_user(
     rows: &dyn Rows,
-    machine: &MachineRecord,
+    machine: &Computer,
     key: &KeyRecord,
     asked: &RevealRequest<'_>,
 ) -> Result<Option<Denial>, StateError> {
@@ -341,7 +340,9 @@ fn check_user(
         Reason::Ended(EndCause::Lost, _) if is_lost(rows, key)? => return Ok(None),
         reason if reason != Reason::NoUser || role == Role::SelfService => Denial::NotTheirs(role, reason),
         // This refers the caller to the advanced help desk, which must not serve a removed user whose name was mistyped.
-        _ if machine.users.is_empty() && !has_removed_user(rows, machine)? => Denial::NoUsers,
+        _ if machine.access.current().next().is_none() && !has_removed_user(&machine.access) => {
+            Denial::NoUsers
+        }
         _ if asked.user.is_none() => Denial::NoUserNamed(role),
         _ => Denial::WrongUser(role),
     }))
@@ -352,7 +353,7 @@ fn check_user(
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn user_denial(rows: &dyn Rows, request: &Approval) -> Result<Option<Denial>, StateError> {
-    let Some(key) = keys::key(rows, request.key_id)? else { return Ok(None) };
+    let Some(key) = computers::key(rows, request.key_id)? else { return Ok(None) };
     let Approval { asked_by: by, user, reason, asked_at: at, .. } = request;
     let asked =
         RevealRequest { by, key_id: key.id, user: user.as_ref(), reason, at: *at, is_escalated: true };

@@ -23,7 +23,7 @@ use crate::policy::reason::check_reason;
 use crate::reveals::RevealEvent;
 use crate::state::rows::number_key;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
-use crate::{denials, keys, policy};
+use crate::{computers, denials, policy};
 
 /// The answer to a reveal that is not denied.
 pub(crate) enum RevealAnswer {
@@ -187,7 +187,8 @@ pub(crate) fn record_as_shown(
     reveal: &Reveal,
     page: Option<&RevealMany>,
 ) -> Result<bool, StateError> {
-    let (Ok(reason), Some(key)) = (check_reason(&reveal.reason), keys::key(context.state, reveal.key_id)?)
+    let (Ok(reason), Some(key)) =
+        (check_reason(&reveal.reason), computers::key(context.state, reveal.key_id)?)
     else {
         return Ok(false);
     };

@@ -27,17 +27,15 @@ use strongroom_values::secret::Secret;
 use super::{AwaitedPast, Cost, HandedOver, repeat};
 use crate::callers::Operation;
 use crate::computers::edit::AccessEdit;
-use crate::computers::keys::{in_use, owed};
+use crate::computers::keys::in_use;
 use crate::computers::names::domain_by;
-use crate::computers::{self, MachineRecord, USERS_PER_MACHINE_MAX, basics};
+use crate::computers::{self, USERS_PER_MACHINE_MAX, add_key, basics, stored_key};
 use crate::context::{ApplyError, Context, check_count};
 use crate::escrow;
 use crate::filing::claims::claim_salvaged;
 use crate::filing::{KeyEvent, capacity, copies, refile};
 use crate::keys::sources::SecretRecord;
-use crate::keys::{
-    self, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyringRecord, MachineKey, SEALED_PER_ENTRY_MAX_BYTES,
-};
+use crate::keys::{KeyHistory, KeyRecord, KeyringRecord, SEALED_PER_ENTRY_MAX_BYTES, StoredKey};
 use crate::state::features::ReviewRecord;
 use crate::state::keyed::KeyedRow as _;
 use crate::state::rows::ONLY_ROW;
@@ -52,7 +50,7 @@ impl SalvagedKey {
     pub fn without_users(rows: &dyn Rows, key: KeyRecord) -> Result<Self, StateError> {
         let history = match key.state {
             KeyState::Active => None,
-            _ => Some(keys::history(rows, key.id)?),
+            _ => Some(stored_key(rows, key.id)?.map(|stored| stored.history).unwrap_or_default()),
         };
         Ok(Self { key, history, seen: Vec::new(), instead_of: None })
     }
@@ -140,8 +138,7 @@ fn presence(
     if SecretRecord::read(rows, *fingerprint)?.former_ids.contains(&id) {
         return Ok(Presence::Stored);
     }
-    let stored: Option<KeyRecord> = rows.row(&id.row_key())?;
-    Ok(match stored {
+    Ok(match computers::key(rows, id)? {
         None => Presence::Missing,
         Some(stored)
             if stored.fingerprint == *fingerprint
@@ -234,33 +231,33 @@ fn salvage_key(context: &mut Context<'_>, salvaged: &SalvagedKey) -> Result<Salv
         )
         .into());
     }
-    let mut keys: Vec<MachineKey> =
-        context.state.rows(&MachineKey::prefix(&key.machine), None, KEYS_PER_MACHINE_MAX)?;
-    if !capacity::archive_if_due(context, &mut keys)? {
+    if !has_room(context, &key.machine)? {
         return Err(escrow::machine_is_full(&key.machine).into());
     }
-    store_and_audit(context, salvaged)?;
+    store_and_audit(context, salvaged, false)?;
     Ok(SalvageOutcome::Kept)
 }
 
 /// Salvages a missing key without the checks of [`apply`]. If its computer is full, the key goes into the archive.
 pub(crate) fn keep_in_any_case(context: &mut Context<'_>, salvaged: &SalvagedKey) -> Result<(), StateError> {
-    let KeyRecord { id, machine, .. } = &salvaged.key;
-    let mut keys = capacity::unarchived(context, machine)?;
-    let has_free_slot = capacity::archive_if_due(context, &mut keys)?;
-    store_and_audit(context, salvaged)?;
-    if !has_free_slot {
-        capacity::archive(context, machine, *id)?;
-        context.state.delete::<MachineKey>(&MachineKey::row_key(machine, *id));
-    }
+    let is_archived = !has_room(context, &salvaged.key.machine)?;
+    store_and_audit(context, salvaged, is_archived)?;
     // The key may have made a second record of a known computer, which the leader's review then joins with the first.
     context.state.delete::<ReviewRecord>(ONLY_ROW);
     Ok(())
 }
 
-fn store_and_audit(context: &mut Context<'_>, salvaged: &SalvagedKey) -> Result<(), StateError> {
+fn has_room(context: &mut Context<'_>, id: &MachineId) -> Result<bool, StateError> {
+    Ok(computers::machine(context.state, id)?.is_none() || capacity::make_room(context, id)?)
+}
+
+fn store_and_audit(
+    context: &mut Context<'_>,
+    salvaged: &SalvagedKey,
+    is_archived: bool,
+) -> Result<(), StateError> {
     let SalvagedKey { key, instead_of, .. } = salvaged;
-    store(context, salvaged)?;
+    store(context, salvaged, is_archived)?;
     claim_salvaged(context, key)?;
     context.audit(KeyEvent::KeySalvaged {
         key_id: key.id,
@@ -273,12 +270,19 @@ fn store_and_audit(context: &mut Context<'_>, salvaged: &SalvagedKey) -> Result<
 }
 
 /// Stores a salvaged key with its computer and users. The key is withheld, because it may belong to another disk.
-fn store(context: &mut Context<'_>, salvaged: &SalvagedKey) -> Result<(), StateError> {
+fn store(context: &mut Context<'_>, salvaged: &SalvagedKey, is_archived: bool) -> Result<(), StateError> {
     let SalvagedKey { key, history, instead_of, seen } = salvaged;
-    let (existing, now) = (computers::machine(context.state, &key.machine)?, context.at);
-    let (mut edit, is_new) = (AccessEdit::of(context, &key.machine, existing.as_ref())?, existing.is_none());
-    let machine = put_key(context, salvaged, existing)?;
-    context.state.put(&machine);
+    // Clocks differ, and no stored key may be from the future.
+    let (escrowed_at, now) = (key.escrowed_at.min(context.at), context.at);
+    let is_new = basics::add_if_new(context, &key.machine, escrowed_at)?;
+    let mut edit = AccessEdit::of(context, &key.machine)?;
+    let stored =
+        StoredKey { history: history.unwrap_or_default(), ..KeyRecord { escrowed_at, ..key.clone() }.into() };
+    computers::change(context.state, &key.machine, |computer| {
+        let owed = [computer.rotation_owed_since, stored.owes_since(computer)];
+        computer.rotation_owed_since = owed.into_iter().flatten().min();
+    })?;
+    add_key(context.state, stored, is_archived)?;
     if let Some(past) = AwaitedPast::of(context.state, key.fingerprint)? {
         past.put(context.state, &key.id.row_key());
         AwaitedPast::delete(context.state, &key.fingerprint.0);
@@ -306,26 +310,6 @@ fn store(context: &mut Context<'_>, salvaged: &SalvagedKey) -> Result<(), StateE
     }
     let seen_at = history.as_ref().and_then(|history| history.disclosed_at);
     seen_at.map_or(Ok(()), |seen_at| copies::disclose(context, key, seen_at))
-}
-
-/// Writes the rows of a salvaged key, and returns the record of its computer for the caller to write. This does not
-/// update the last contact.
-fn put_key(
-    context: &mut Context<'_>,
-    SalvagedKey { key, history, .. }: &SalvagedKey,
-    existing: Option<MachineRecord>,
-) -> Result<MachineRecord, StateError> {
-    // Clocks differ, and no stored key may be from the future.
-    let (key_id, escrowed_at) = (key.id, key.escrowed_at.min(context.at));
-    context.state.put_new(&KeyRecord { escrowed_at, ..key.clone() });
-    context.state.put_new(&MachineKey { machine: key.machine.clone(), key_id, fingerprint: key.fingerprint });
-    if let Some(history) = history {
-        context.state.put(&KeyHistory { key_id, ..history.clone() });
-    }
-    let mut machine = basics::existing_or_new(context, existing, &key.machine, escrowed_at)?;
-    let owed = [machine.rotation_owed_since, owed::rotation_due_since(context, &machine)?];
-    machine.rotation_owed_since = owed.into_iter().flatten().min();
-    Ok(machine)
 }
 
 /// Stores the domain from the certificate of the agent that escrowed `key`. Otherwise a computer with the same name in

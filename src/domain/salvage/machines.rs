@@ -14,10 +14,9 @@ use crate::backups::BackupEvent;
 use crate::computers::keys::in_use;
 use crate::computers::life::RetiredBy;
 use crate::computers::names::{NamedMachine, domain_of, resolve};
-use crate::computers::{self, Computer, ComputerEvent};
-use crate::keys::rotation::recent_keys_of;
+use crate::computers::{self, Access, ComputerEvent, recent_keys_of};
+use crate::keys::KEYS_PER_MACHINE_MAX;
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
 use crate::state::rows::number_key;
 use crate::state::{Rows, RowsExt as _, StateError};
 use crate::ties::account::Account;
@@ -93,7 +92,7 @@ impl MachineReader {
     }
 
     /// The changes of one computer.
-    pub fn read(&self, rows: &dyn Rows, access: &Computer) -> Result<Vec<LostChange>, StateError> {
+    pub fn read(&self, rows: &dyn Rows, access: &Access) -> Result<Vec<LostChange>, StateError> {
         let (heads, machine) = (audit::heads(rows)?, &access.machine);
         // The cluster may have the last audit record, and still lack what imports and devices reported after it.
         let last = rows.row::<AuditRecord>(&number_key(heads.audit.sequence))?;
@@ -142,7 +141,7 @@ impl MachineReader {
     }
 
     /// The keys that the source protects from a purge, because of an earlier salvage of its own or a use since the retirement.
-    fn of_protected_keys(&self, rows: &dyn Rows, computer: &Computer) -> Result<Vec<LostChange>, StateError> {
+    fn of_protected_keys(&self, rows: &dyn Rows, computer: &Access) -> Result<Vec<LostChange>, StateError> {
         let is_retired = computer.life.retirement().is_some();
         if !is_retired && self.last_protection.is_none() {
             return Ok(Vec::new());
@@ -175,7 +174,7 @@ impl MachineReader {
 
     /// The keys of an active computer that was reactivated, renamed or merged. The cluster may have them on a retired
     /// record, or on another computer's.
-    fn of_keys_in_use(&self, rows: &dyn Rows, access: &Computer) -> Result<Vec<LostChange>, StateError> {
+    fn of_keys_in_use(&self, rows: &dyn Rows, access: &Access) -> Result<Vec<LostChange>, StateError> {
         let (machine, is_lasting) = (&access.machine, access.life.is_retired_in_source);
         let last = [machine]
             .into_iter()
@@ -204,7 +203,7 @@ impl MachineReader {
     fn of_loss_and_retirement(
         &self,
         rows: &dyn Rows,
-        access: &Computer,
+        access: &Access,
         first_seen: Option<Timestamp>,
     ) -> Result<Vec<LostChange>, StateError> {
         let (ids, mut changes) = (|| [&access.machine].into_iter().chain(&access.former_ids), Vec::new());
@@ -239,7 +238,7 @@ impl MachineReader {
 /// has lost the rename, the agent's sign-ins go to a record with that ID.
 fn removals_under_agents_names(
     rows: &dyn Rows,
-    access: &Computer,
+    access: &Access,
     changes: &[LostChange],
 ) -> Result<Vec<LostChange>, StateError> {
     if access.former_ids.is_empty() || access.assignments.iter().all(|own| own.ended_by_officer().is_none()) {
@@ -273,8 +272,8 @@ fn removals_under_agents_names(
 }
 
 fn key_ids(rows: &dyn Rows, machine: &MachineId, limit: usize) -> Result<Vec<KeyId>, StateError> {
-    let keys: Vec<MachineKey> = rows.rows(&MachineKey::prefix(machine), None, limit)?;
-    Ok(keys.iter().map(|row| row.key_id).collect())
+    let keys = computers::required(rows, machine)?.unarchived_keys(rows, limit)?;
+    Ok(keys.iter().map(|stored| stored.key.id).collect())
 }
 
 /// When the computer that `name` resolves to was first seen.

@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 use strongroom_values::ids::{KeyId, MachineId};
 
 use super::{Change, LostChange};
-use crate::computers::ComputerEvent;
 use crate::computers::names::resolve;
+use crate::computers::{self, ComputerEvent};
 use crate::filing::KeyEvent;
-use crate::keys;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::state::{Rows, StateError};
 use crate::trail::{AuditEvent, AuditRecord};
@@ -21,12 +20,14 @@ pub(super) fn out_of_use(
     (stored, key_id): (KeyId, KeyId),
     reason: String,
 ) -> Result<Option<Change>, StateError> {
-    let Some(key) = keys::key(rows, stored)?.filter(|key| key.state.is_disputed_or_withdrawn()) else {
+    let Some(key) = computers::key(rows, stored)?.filter(|key| key.state.is_disputed_or_withdrawn()) else {
         return Ok(None);
     };
     let fingerprint = key.fingerprint;
     // If the same secret has the old id, the key has only moved.
-    if stored != key_id && keys::key(rows, key_id)?.is_some_and(|holder| holder.fingerprint == fingerprint) {
+    if stored != key_id
+        && computers::key(rows, key_id)?.is_some_and(|holder| holder.fingerprint == fingerprint)
+    {
         return Ok(None);
     }
     Ok(Some(match KeySources::read(rows, stored)?.withdrawal {
@@ -62,7 +63,8 @@ impl MoveReader {
                 if let Some(moves) = self.deferred.get_mut(machine) {
                     moves.remove(from_key_id);
                 }
-                let to = keys::key(rows, *from_key_id)?.map_or_else(|| machine.clone(), |key| key.machine);
+                let to =
+                    computers::key(rows, *from_key_id)?.map_or_else(|| machine.clone(), |key| key.machine);
                 let is_vouched = KeySources::read(rows, *from_key_id)?.is_vouched();
                 let seems_back = resolve(rows, from_machine, "")?.id() == to;
                 let (from, shares_name) = (from_machine.clone(), seems_back || was_called(from_machine, &to));
@@ -96,8 +98,8 @@ impl MoveReader {
 
 /// Whether the key `displaced` lost its ID `old` to the same secret on another computer. That also counts as a move.
 fn has_copy_elsewhere(rows: &dyn Rows, displaced: KeyId, old: KeyId) -> Result<bool, StateError> {
-    let Some(copy) = keys::key(rows, old)? else { return Ok(false) };
-    Ok(match keys::key(rows, displaced)? {
+    let Some(copy) = computers::key(rows, old)? else { return Ok(false) };
+    Ok(match computers::key(rows, displaced)? {
         Some(key) => key.fingerprint == copy.fingerprint && key.machine != copy.machine,
         None => SecretRecord::read(rows, copy.fingerprint)?.former_ids.contains(&displaced),
     })

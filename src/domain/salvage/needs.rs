@@ -8,14 +8,13 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::sealed::Fingerprint;
 
 use super::{Change, LostChange};
-use crate::computers::{self, Computer};
 use crate::keys::KeyRecord;
 use crate::keys::past::KeyPast;
-use crate::policy;
 use crate::policy::approval_patterns::ApprovalPatterns;
 use crate::policy::patterns::is_of_people;
 use crate::state::keyed::KeyedRow;
 use crate::state::{Rows, StateError, Table};
+use crate::{computers, policy};
 
 /// The [`KeyPast`] of a secret that the cluster lacks, stored by fingerprint. It is attached to the key when the key is
 /// salvaged.
@@ -60,10 +59,7 @@ pub fn needs_of<'k>(
         if !demands.is_empty()
             && let Some(machine) = computers::machine(rows, &key.machine)?
         {
-            demands.keep(
-                &mut past.patterns,
-                demands.on_machine(rows, &Computer::read(rows, &machine.id)?, key)?,
-            );
+            demands.keep(&mut past.patterns, demands.on_machine(rows, &machine.access, key)?);
         }
         changes.extend(change_for(key, past));
     }

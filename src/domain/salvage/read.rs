@@ -15,17 +15,18 @@ use uuid::Uuid;
 
 use super::machines::{MachineReader, first_seen};
 use super::{Change, LostChange, RETURNED_PART_BYTES, moves};
-use crate::approvals::ApprovalEvent;
+use crate::approvals::{self, ApprovalEvent};
+use crate::audit;
 use crate::audit::decisions::Subject;
 use crate::backups::BackupEvent;
 use crate::callers::invitee::{Invitee, is_meant};
-use crate::cluster::ClusterEvent;
 use crate::cluster::recipients::OfflineRecipients;
-use crate::compliance::ComplianceEvent;
+use crate::cluster::{self, ClusterEvent};
+use crate::compliance::{self, ComplianceEvent};
 use crate::computers::devices::TrustLevel;
 use crate::computers::devices::enrolled::DeviceRecord;
 use crate::computers::names::resolve;
-use crate::computers::{self, Computer, ComputerEvent};
+use crate::computers::{self, Access, Computer, ComputerEvent};
 use crate::enrolment::EnrolmentEvent;
 use crate::filing::KeyEvent;
 use crate::import_log::ImportEvent;
@@ -35,14 +36,13 @@ use crate::people::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::people::leavers::{Disabled, FormerHolder, is_staff_disabled};
 use crate::people::sessions::SessionGeneration;
 use crate::people::{Person, PersonEvent};
-use crate::policy::PolicyEvent;
+use crate::policy::{self, PolicyEvent};
 use crate::reveals::RevealEvent;
 use crate::reveals::journal::{DegradedReveal, JournalEntry, JournalEvent, Knowledge};
 use crate::revocation::{ListPart, ListRecord, RevocationEvent};
 use crate::state::{Rows, RowsExt as _, StateError};
 use crate::ties::TieEvent;
 use crate::trail::{AuditEvent, AuditRecord};
-use crate::{approvals, audit, cluster, compliance, keys, policy};
 
 /// The number of rows that are read at once.
 const PAGE_ROWS: usize = 256;
@@ -90,8 +90,8 @@ impl ChangeReader {
                 let page: Vec<Computer> = rows.rows(&[], key.as_deref(), PAGE_ROWS)?;
                 self.cursor = page
                     .last()
-                    .map_or(Cursor::FormerHolders(None), |last| Cursor::Machines(Some(last.machine.clone())));
-                for access in &page {
+                    .map_or(Cursor::FormerHolders(None), |last| Cursor::Machines(Some(last.id.clone())));
+                for Computer { access, .. } in &page {
                     changes.extend(self.machines.read(rows, access)?);
                 }
             }
@@ -145,7 +145,7 @@ impl ChangeReader {
 pub fn of_unapplied(
     rows: &dyn Rows,
     (mut after, since): (u64, Timestamp),
-    machines: &[Computer],
+    machines: &[Access],
     sign_outs: Vec<SessionGeneration>,
 ) -> Result<Vec<LostChange>, StateError> {
     let (mut changes, mut has_list) = (of_sign_outs(rows, sign_outs)?, false);
@@ -385,7 +385,7 @@ fn of_event(
             // Leave out keys that a device has escrowed again since the purge.
             let mut keys = Vec::new();
             for id in purged.into_iter().take(super::KEYS_PER_CHANGE_MAX) {
-                keys.extend(keys::key(rows, id)?.is_none().then_some(id));
+                keys.extend(computers::key(rows, id)?.is_none().then_some(id));
             }
             Some(Change::MachinePurged { machine, keys })
         }

@@ -19,9 +19,9 @@ use super::keys::{SalvagedKey, missing};
 use crate::audit;
 use crate::callers::Operation;
 use crate::computers::names::speaks_for;
-use crate::computers::{self, Computer};
+use crate::computers::{self, Access};
 use crate::keys::sources::{KeySources, SecretRecord};
-use crate::keys::{self, KeyRecord, KeyringRecord};
+use crate::keys::{KeyRecord, KeyringRecord};
 use crate::state::{Rows, StateError};
 
 /// The keys found in unapplied entries, and the keyrings that may decrypt them.
@@ -45,12 +45,12 @@ pub struct UnappliedKey {
 /// The rows about keys that one log entry writes.
 #[derive(Debug, Default)]
 pub struct EntryRows {
-    /// New and changed keys.
+    /// The keys in them. Some may be stored already.
     pub keys: Vec<KeyRecord>,
     /// What imports have said about keys.
     pub sources: Vec<KeySources>,
     /// The devices and users of computers.
-    pub access: Vec<Computer>,
+    pub access: Vec<Access>,
     /// A new keyring.
     pub keyring: Option<KeyringRecord>,
 }
@@ -99,7 +99,7 @@ impl UnappliedKey {
         }
         let mut is_contested = !is_allowed || id != key.id || may_be_of_purged_machine(rows, key)?;
         for copy in &secret.keys {
-            let Some(copy) = keys::key(rows, *copy)? else { continue };
+            let Some(copy) = computers::key(rows, *copy)? else { continue };
             if copy.machine == key.machine && key.id.is_derived() && key.sealed_package.is_none() {
                 // An escrow without a key id would have been answered from this copy, and stored nothing.
                 return Ok(None);

@@ -2,19 +2,20 @@
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use strongroom_values::ids::{Invalid, KeyId, LogPosition, MachineId, Role, Timestamp, UserName, VolumeId};
+use strongroom_values::ids::{Invalid, KeyId, LogPosition, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_values::key_state::KeyState;
 
 use super::user_filter::UserFilter;
 use crate::audit;
+use crate::computers::keys::stored::indexed_key;
 use crate::computers::reported::record::CLOCK_AHEAD_MAX_MS;
 use crate::computers::reported::{ComplianceRecord, VolumeReport};
-use crate::computers::{self, MachineRecord, UserMachine};
+use crate::computers::{self, Computer, UserMachine, archived_keys_of, stored_key};
 use crate::keys::prefix::KeyIdPrefix;
-use crate::keys::rotation::MachineKeyState;
 use crate::keys::sources::KeySources;
-use crate::keys::{self, FIND_ROWS_MAX, KeyHistory, KeyRecord, MachineKey, OlderKey};
+use crate::keys::{FIND_ROWS_MAX, KeyHistory, KeyIndex, KeyRecord, StoredKey};
 use crate::policy::Domains;
 use crate::state::{Row, Rows, RowsExt as _, StateError};
 
@@ -217,14 +218,16 @@ struct KeySearch<'a> {
 
 impl KeySearch<'_> {
     fn by_prefix(&mut self, prefix: &KeyIdPrefix) -> Result<bool, StateError> {
-        self.each(&prefix.row_prefix(), |search, key: KeyRecord| {
-            if !prefix.matches(key.id) {
+        self.each(&prefix.row_prefix(), |search, index: KeyIndex| {
+            if !prefix.matches(index.id) {
                 return Ok(true);
             }
+            let stored = indexed_key(search.rows, &index)?;
+            let key = &stored.key;
             // Other secrets that came with this id. One of them may be the key of the locked screen.
             let (id, mut rivals) = (key.id, Vec::new());
             // A salvaged one is in use, and its secret may have come again.
-            let counts = |rival: &KeyRecord| match rival.state {
+            let counts = |StoredKey { key: rival, .. }: &StoredKey| match rival.state {
                 KeyState::Disputed => true,
                 KeyState::Withdrawn => false,
                 _ => {
@@ -233,13 +236,14 @@ impl KeySearch<'_> {
                 }
             };
             for rival in KeySources::read(search.rows, key.id)?.rivals {
-                rivals.extend(keys::key(search.rows, rival)?.filter(counts));
+                rivals.extend(stored_key(search.rows, rival)?.filter(counts));
             }
-            for key in [key].into_iter().chain(rivals) {
+            for stored in [stored].into_iter().chain(rivals) {
+                let key = &stored.key;
                 let is_wanted = search.query.machine.is_none() || search.machines.contains(&key.machine);
                 let Some(machine) = search.machine(&key.machine)?.filter(|_| is_wanted) else { continue };
-                let (made_at, is_rival) = (search.made_at(&key)?, key.id != id);
-                if !search.take((key, made_at), &machine, is_rival)? {
+                let is_rival = key.id != id;
+                if !search.take(stored, &machine, is_rival)? {
                     return Ok(false);
                 }
             }
@@ -273,46 +277,31 @@ impl KeySearch<'_> {
     fn by_machine(&mut self, id: &MachineId) -> Result<bool, StateError> {
         let Some(machine) = self.machine(id)? else { return Ok(true) };
         // All keys are read before any is taken: the newest are wanted first, and ids do not tell them.
-        let mut keys: Vec<(KeyRecord, Option<Timestamp>)> = Vec::new();
-        let mut read = |search: &Self, id: KeyId| {
-            if let Some(key) = search.rows.row::<KeyRecord>(&id.row_key())? {
-                let made_at = search.made_at(&key)?;
-                keys.push((key, made_at));
-            }
-            Ok(true)
-        };
-        let goes_on = self
-            .each(&MachineKey::prefix(id), |search, row: MachineKey| read(search, row.key_id))?
-            && self.each(&OlderKey::prefix(id), |search, row: OlderKey| read(search, row.key_id))?;
-        keys.sort_by(|(one, made), (other, other_made)| newest_first((one, *made), (other, *other_made)));
-        for (key, made_at) in keys {
-            if !self.take((key, made_at), &machine, false)? {
+        let room = self.rows_max - self.rows_read;
+        // One more than the limit allows, to find out whether there are more.
+        let mut keys = machine.unarchived_keys(self.rows, room + 1)?;
+        keys.extend(archived_keys_of(self.rows, id, room + 1 - keys.len())?);
+        let goes_on = keys.len() <= room;
+        keys.truncate(room);
+        self.rows_read += keys.len();
+        self.gave_up |= !goes_on;
+        self.found.truncated |= !goes_on;
+        keys.sort_by(|one, other| newest_first((&one.key, one.made_at), (&other.key, other.made_at)));
+        for stored in keys {
+            if !self.take(stored, &machine, false)? {
                 return Ok(false);
             }
         }
         Ok(goes_on)
     }
 
-    fn made_at(&self, key: &KeyRecord) -> Result<Option<Timestamp>, StateError> {
-        // Only imported keys have an origin.
-        let is_imported = key.escrowed_by.role == Role::Importer;
-        let origin = if is_imported { keys::origin(self.rows, key.id)? } else { None };
-        Ok(origin.map(|origin| origin.made_at))
-    }
-
     /// The machine, if it has the user of the query, and the end user who asks.
-    fn machine(&self, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
+    fn machine(&self, id: &MachineId) -> Result<Option<Arc<Computer>>, StateError> {
         let Some(machine) = computers::machine(self.rows, id)? else { return Ok(None) };
-        Ok(self.users.admits_machine(self.rows, &machine)?.then_some(machine))
+        Ok(self.users.admits_machine(&machine).then_some(machine))
     }
 
-    fn take(
-        &mut self,
-        (key, made_at): (KeyRecord, Option<Timestamp>),
-        machine: &MachineRecord,
-        is_rival: bool,
-    ) -> Result<bool, StateError> {
-        let known = MachineKeyState::of(self.rows, key)?;
+    fn take(&mut self, known: StoredKey, machine: &Computer, is_rival: bool) -> Result<bool, StateError> {
         if !self.users.admits_key(self.rows, machine, &known)? {
             return Ok(true);
         }
@@ -321,8 +310,8 @@ impl KeySearch<'_> {
             return Ok(false);
         }
         let owes_since = known.owes_since(machine);
-        let MachineKeyState { key, history } = known;
-        let MachineRecord { mut users, rotation_owed_since, .. } = machine.clone();
+        let StoredKey { key, history, made_at } = known;
+        let (mut users, rotation_owed_since) = (machine.access.users(), machine.rotation_owed_since);
         users.retain(|user| self.users.may_name(user, self.query.names_asked_only));
         if users.is_empty() {
             users.extend(self.users.name_on_machine(self.query.names_asked_only));
@@ -399,6 +388,8 @@ impl KeySearch<'_> {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_values::ids::Role;
+
     use super::*;
     use crate::dispatch::{Action, Reply};
     use crate::escrow::Escrow;

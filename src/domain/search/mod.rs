@@ -30,7 +30,7 @@ pub use self::find::{find, find_at, find_briefly, find_briefly_at};
 use self::summary::{MachineSummary, NoKey};
 use self::term::Term;
 use crate::computers::names::{find_by_name, is_same_domain};
-use crate::computers::{self, Computer, MachineRecord, UserMachine};
+use crate::computers::{self, Computer, UserMachine};
 use crate::keys::prefix::KeyIdPrefix;
 use crate::naming::split_records::SplitRecord;
 use crate::people::{Person, UserNames};
@@ -324,13 +324,13 @@ impl<'a> Search<'a> {
 
     /// The machine, if it exists and the caller may learn that. Every match and every suggestion passes here before it
     /// counts for the limit.
-    fn admit(&self, id: &[u8]) -> Result<Option<MachineRecord>, StateError> {
-        let Some(machine) = self.rows.row::<MachineRecord>(id)? else { return Ok(None) };
-        let is_visible = self.own.as_ref().map_or(Ok(true), |own| self.is_used_by(&machine, own))?;
+    fn admit(&self, id: &[u8]) -> Result<Option<Computer>, StateError> {
+        let Some(machine) = self.rows.row::<Computer>(id)? else { return Ok(None) };
+        let is_visible = self.own.as_ref().is_none_or(|own| machine.access.has_user(own));
         Ok(is_visible.then_some(machine))
     }
 
-    fn confirm(&self, machine: &MachineRecord, clue: Clue<'_>) -> Result<Option<Match>, StateError> {
+    fn confirm(&self, machine: &Computer, clue: Clue<'_>) -> Result<Option<Match>, StateError> {
         let needles = match clue {
             Clue::Keys(keys) => return Ok(Some(Match::Keys(keys))),
             Clue::ExactName => return Ok(Some(Match::Name(String::new()))),
@@ -351,7 +351,7 @@ impl<'a> Search<'a> {
                 }
                 Field::Users => {
                     let is_meant = |user: &&UserName| needle.matches(user.name()) && self.may_mean(user);
-                    let users = machine.user_names(computers::access(self.rows, &machine.id)?.as_ref());
+                    let users = machine.access.user_names();
                     self.first_current(machine, users.iter().rev().filter(is_meant))?
                 }
             };
@@ -371,19 +371,15 @@ impl<'a> Search<'a> {
     /// The first of `users` who is assigned to the machine now.
     fn first_current<'u>(
         &self,
-        machine: &MachineRecord,
+        machine: &Computer,
         users: impl IntoIterator<Item = &'u UserName>,
     ) -> Result<Option<Match>, StateError> {
         for user in users {
-            if self.is_used_by(machine, &UserNames::of(self.rows, &self.query.domains, user)?)? {
+            if machine.access.has_user(&UserNames::of(self.rows, &self.query.domains, user)?) {
                 return Ok(Some(Match::User(user.clone())));
             }
         }
         Ok(None)
-    }
-
-    fn is_used_by(&self, machine: &MachineRecord, names: &UserNames) -> Result<bool, StateError> {
-        Ok(Computer::read(self.rows, &machine.id)?.has_user(names))
     }
 
     fn keys_of(&self, id: &MachineId, user: Option<UserName>) -> Result<Vec<FoundKey>, LookupError> {

@@ -8,8 +8,7 @@ use strongroom_values::words::Conversion;
 
 use crate::compliance::{CompliancePolicy, Evidence, KeyFacts};
 use crate::computers::reported::StateAt;
-use crate::computers::{self, MachineRecord};
-use crate::keys::rotation::all_keys_of;
+use crate::computers::{self, Computer, all_keys_of};
 use crate::state::{Rows, StateError};
 
 /// The description and the state of a machine.
@@ -56,13 +55,13 @@ named!(NoKey:
 );
 
 impl MachineSummary {
-    pub(super) fn read(rows: &dyn Rows, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
+    pub(super) fn read(rows: &dyn Rows, machine: &Computer, at: Timestamp) -> Result<Self, StateError> {
         let id = &machine.id;
-        let (record, access) = (computers::compliance(rows, id)?, computers::access(rows, id)?);
-        let imported = computers::inventory(rows, id)?.map(|known| known.description).unwrap_or_default();
+        let (record, imported) =
+            (computers::compliance(rows, id)?, machine.inventory.clone().unwrap_or_default());
         let reported = record.as_ref().map(|record| Description::from(&record.report)).unwrap_or_default();
         let mut description = reported.or(&imported);
-        if let Some(name) = access.as_ref().and_then(|access| access.names.last())
+        if let Some(name) = machine.access.names.last()
             && description.name.is_empty()
         {
             description.name.clone_from(name);
@@ -108,9 +107,9 @@ impl MachineSummary {
         Ok(Self {
             description,
             reported_at: record.map(|record| record.at),
-            is_retired: access.as_ref().is_some_and(|access| access.life.retirement().is_some()),
-            is_lost: access.as_ref().is_some_and(|access| access.life.loss.is_some()),
-            serial: access.and_then(|access| access.serial),
+            is_retired: machine.access.life.retirement().is_some(),
+            is_lost: machine.access.life.loss.is_some(),
+            serial: machine.access.serial.clone(),
             volumes_without_key,
             reason_for_no_key,
         })

@@ -4,8 +4,8 @@
 use strongroom_values::ids::{Timestamp, UserName};
 
 use super::find::Query;
-use crate::computers::{self, Computer, MachineRecord};
-use crate::keys::rotation::MachineKeyState;
+use crate::computers::{Access, Computer};
+use crate::keys::StoredKey;
 use crate::people::UserNames;
 use crate::state::{Rows, StateError};
 use crate::ties::account::Account;
@@ -23,7 +23,7 @@ pub(super) struct UserFilter {
     /// The time of the search; `None` if assignments do not matter.
     at: Option<Timestamp>,
     /// The access of the machine whose keys are being read.
-    access: Option<Computer>,
+    access: Option<Access>,
 }
 
 impl UserFilter {
@@ -47,29 +47,26 @@ impl UserFilter {
         self.asked.iter().flat_map(UserNames::iter).cloned().collect()
     }
 
-    pub fn admits_machine(&self, rows: &dyn Rows, machine: &MachineRecord) -> Result<bool, StateError> {
-        let access = self.at.map(|_| computers::access(rows, &machine.id)).transpose()?.flatten();
-        let has =
-            |names: &UserNames| machine.user_names(access.as_ref()).iter().any(|user| names.contains(user));
-        Ok(!self.names_another && self.people().all(has))
+    pub fn admits_machine(&self, machine: &Computer) -> bool {
+        let users = if self.at.is_some() { machine.access.user_names() } else { machine.access.users() };
+        !self.names_another && self.people().all(|names| users.iter().any(|user| names.contains(user)))
     }
 
     pub fn admits_key(
         &mut self,
         rows: &dyn Rows,
-        machine: &MachineRecord,
-        key: &MachineKeyState,
+        machine: &Computer,
+        key: &StoredKey,
     ) -> Result<bool, StateError> {
         let Some(at) = self.at else { return Ok(true) };
-        let access = match self.access.take().filter(|access| access.machine == machine.id) {
-            Some(access) => access,
-            None => Computer::read(rows, &machine.id)?,
-        };
+        let access = &machine.access;
         let mut admits = true;
         for account in &self.accounts {
             admits = admits && access.reason(rows, account, &key.key, at)?.gives_key();
         }
-        self.access = Some(access);
+        if self.access.as_ref().is_none_or(|last| last.machine != machine.id) {
+            self.access = Some(access.clone());
+        }
         Ok(admits)
     }
 

@@ -194,14 +194,14 @@ mod tests {
     use strongroom_values::ids::{Role, Timestamp};
 
     use super::*;
-    use crate::computers::{MachineRecord, UserMachine};
+    use crate::computers::{Computer, UserMachine};
     use crate::policy::{self, PolicyRecord};
     use crate::state::memory::{Memory, rows_read};
     use crate::state::{RowsExt as _, StateExt as _};
     use crate::testing::identity;
 
-    fn machine(name: &str, at: u64) -> MachineRecord {
-        MachineRecord::first_heard_of(name.parse().unwrap(), Timestamp(at))
+    fn machine(name: &str, at: u64) -> Computer {
+        Computer::first_heard_of(name.parse().unwrap(), Timestamp(at))
     }
 
     #[test]
@@ -209,7 +209,7 @@ mod tests {
         let mut state = Memory::new();
         state.put(&machine("PC-1", 1));
         let mut cached = Cached::new(&mut state);
-        let read = |cached: &Cached<_>, name: &[u8]| cached.row::<MachineRecord>(name).unwrap();
+        let read = |cached: &Cached<_>, name: &[u8]| cached.row::<Computer>(name).unwrap();
         assert_eq!(
             rows_read(|| (0..3).for_each(|_| assert_eq!(read(&cached, b"PC-1"), Some(machine("PC-1", 1))))),
             1
@@ -222,9 +222,9 @@ mod tests {
             [read(&cached, b"PC-1"), read(&cached, b"PC-2")],
             [Some(machine("PC-1", 2)), Some(machine("PC-2", 3))]
         );
-        let shared = |cached: &Cached<_>| cached.shared::<MachineRecord>(b"PC-1").unwrap();
+        let shared = |cached: &Cached<_>| cached.shared::<Computer>(b"PC-1").unwrap();
         assert_eq!(rows_read(|| assert_eq!(shared(&cached).as_deref(), Some(&machine("PC-1", 2)))), 0);
-        cached.delete::<MachineRecord>(b"PC-1");
+        cached.delete::<Computer>(b"PC-1");
         assert_eq!(shared(&cached), None);
         assert_eq!(read(&cached, b"PC-1"), None);
     }

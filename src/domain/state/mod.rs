@@ -143,11 +143,12 @@ pub enum Table {
     /// Node id (8 bytes, big endian).
     Node = 4,
     /// Machine id.
-    Machine = 5,
-    /// Key id (16 bytes).
+    Computer = 5,
+    /// Key id (16 bytes): the computer of each key.
     Key = 6,
-    /// Machine id, zero byte, key id: the keys of a machine.
-    MachineKey = 7,
+    /// Machine id, zero byte, whether archived, log index counted down (8 bytes, big endian), key id: the keys that are not
+    /// in the row of their computer.
+    KeyApart = 7,
     /// Folded user name, zero byte, machine id: the machines of a user.
     UserMachine = 8,
     /// Sequence (8 bytes, big endian).
@@ -170,14 +171,10 @@ pub enum Table {
     Reconciled = 17,
     /// One row: the progress of resealing.
     Reseal = 20,
-    /// Key id (16 bytes): the history of a key.
-    KeyHistory = 18,
     /// Person: recent denials.
     DenialTally = 19,
     /// Approval (16 bytes): approvals that were used.
     UsedApproval = 25,
-    /// Machine id: its last compliance report.
-    Compliance = 21,
     /// Machine id, zero byte, device time and rank of the state (8 bytes each, big endian): changes of that
     /// state.
     ComplianceChange = 22,
@@ -189,17 +186,11 @@ pub enum Table {
     LastContact = 26,
     /// Machine id: the index of its stored changes.
     HistoryIndex = 27,
-    /// Machine id: what imports say about it.
-    Inventory = 28,
     /// Person: recent requests for exemptions.
     ExemptionTally = 29,
     /// Folded host name, zero byte, whether only a device or import uses it, machine id: names that are not
     /// the machine's id.
     MachineName = 30,
-    /// Machine id, zero byte, number counted down (8 bytes, big endian): the archived keys of a machine.
-    OlderKey = 31,
-    /// Key id (16 bytes): what the source of an imported key says about it.
-    KeyOrigin = 32,
     /// One row: says that no computer is stored twice.
     Review = 33,
     /// Person: the generation of their sessions of the portal.
@@ -212,8 +203,6 @@ pub enum Table {
     Lineage = 50,
     /// Node id (8 bytes, big endian): its last verified backup and its last drill.
     Backup = 37,
-    /// Machine id: its assignments, devices and names.
-    Access = 38,
     /// Id (16 bytes): people with an account or several names.
     Person = 39,
     /// A name or an account: its person.
@@ -268,8 +257,6 @@ pub enum Table {
     LastEnding = 142,
     /// One row: when the logs must forget what was erased.
     LastErasure = 143,
-    /// Machine id: what its agent says of its own work.
-    Agent = 150,
     /// One row: two-person control.
     Control = 160,
     /// Importer: recent changes of users.
@@ -299,7 +286,7 @@ impl Table {
     fn dependent(self) -> Option<Self> {
         match self {
             Self::Device => Some(Self::Namesakes),
-            Self::Key => Some(Self::KeyPast),
+
             Self::Person => Some(Self::Disabled),
             _ => None,
         }

@@ -42,6 +42,11 @@ pub trait RowsExt {
         self.row(key)?.ok_or_else(|| missing(R::TABLE, key))
     }
 
+    /// As [`required`](RowsExt::required), for a caller that only looks at the row.
+    fn required_shared<R: Row>(&self, key: &[u8]) -> Result<Arc<R>, StateError> {
+        self.shared(key)?.ok_or_else(|| missing(R::TABLE, key))
+    }
+
     /// At most `limit` rows whose keys begin with `prefix` and come after `after`, in the order of keys.
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
         let rows = self.as_rows();

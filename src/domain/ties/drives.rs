@@ -4,16 +4,12 @@
 //! Sources name the system drive differently, and some do not say which drive they mean. So every key counts as one of the system
 //! drive, unless its volume is known to be another.
 
-use strongroom_values::ids::{KeyId, MachineId, Timestamp};
+use strongroom_values::ids::{KeyId, Timestamp};
 
 use crate::import_log::ImportLog;
-use crate::keys::rotation::{MachineKeyState, key_of, recent_keys_of};
 use crate::keys::sources::KeySources;
-use crate::keys::{self, KeyRecord, MachineKey, is_data_drive};
+use crate::keys::{KeyRecord, StoredKey, is_data_drive};
 use crate::state::{Rows, RowsExt as _, StateError};
-
-/// Most keys that are read only to word a refusal.
-const COMPARED_MAX: usize = 16;
 
 /// A key with its drive and its age.
 #[derive(Debug, Clone)]
@@ -31,44 +27,12 @@ pub struct DriveKey {
 }
 
 impl DriveKey {
-    /// The keys of `machine` that may still open one of its fixed drives.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn all_of(rows: &dyn Rows, machine: &MachineId) -> Result<Vec<Self>, StateError> {
-        recent_keys_of(rows, machine)?
-            .iter()
-            .filter(|stored| is_usable(stored))
-            .map(|stored| Self::of(rows, &stored.key))
-            .collect()
-    }
+    pub(crate) fn of(
+        rows: &dyn Rows,
+        &StoredKey { ref key, made_at, .. }: &StoredKey,
+    ) -> Result<Self, StateError> {
+        let drive = drive_of(key);
 
-    /// The key `id`, if it is one of [those of `machine`](Self::all_of).
-    pub(crate) fn read(rows: &dyn Rows, machine: &MachineId, id: KeyId) -> Result<Option<Self>, StateError> {
-        let stored = rows
-            .row::<MachineKey>(&MachineKey::row_key(machine, id))?
-            .map(|_| key_of(rows, id))
-            .transpose()?;
-        stored.filter(is_usable).map(|stored| Self::of(rows, &stored.key)).transpose()
-    }
-
-    /// Whether the drive of `key` has a key that is no older, as far as [`COMPARED_MAX`] keys show.
-    pub(crate) fn is_older(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
-        let Some(own) = Self::read(rows, &key.machine, key.id)? else { return Ok(true) };
-        for other in rows.rows::<MachineKey>(&MachineKey::prefix(&key.machine), None, COMPARED_MAX)? {
-            if Self::read(rows, &key.machine, other.key_id)?.is_some_and(|other| own.is_outdated_by(&other)) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    pub(crate) fn of(rows: &dyn Rows, key: &KeyRecord) -> Result<Self, StateError> {
-        let drive = match key.kind.opens_volume() {
-            true => (is_data_drive(&key.volume) || key.volume.is_of_data_type()).then(|| key.volume.folded()),
-            false => Some(key.kind.to_string()),
-        };
-        let made_at = keys::origin(rows, key.id)?.map(|origin| origin.made_at);
         let first_import = KeySources::read(rows, key.id)?.claims.first().and_then(|claim| claim.import);
         let log =
             first_import.map(|import| rows.shared::<ImportLog>(&import.row_key())).transpose()?.flatten();
@@ -92,7 +56,10 @@ impl DriveKey {
     }
 }
 
-fn is_usable(MachineKeyState { key, history }: &MachineKeyState) -> bool {
-    let is_removable = key.volume.is_removable() || key.volume.is_of_removable_type();
-    !is_removable && !key.state.is_disputed_or_withdrawn() && history.replaced_by.is_none()
+/// The drive that `key` opens; `None` for the system drive.
+pub(crate) fn drive_of(key: &KeyRecord) -> Option<String> {
+    match key.kind.opens_volume() {
+        true => (is_data_drive(&key.volume) || key.volume.is_of_data_type()).then(|| key.volume.folded()),
+        false => Some(key.kind.to_string()),
+    }
 }

@@ -5,12 +5,11 @@
 
 use strongroom_values::ids::{KeyId, MachineId};
 
-use crate::computers;
 use crate::computers::names::find_by_name;
+use crate::computers::{self, recent_keys_of};
+use crate::keys::KeyRecord;
 use crate::keys::past::KeyPast;
-use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord};
-use crate::keys::{self, KeyRecord};
 use crate::state::{Rows, StateError};
 
 /// The machines that have or have had the key `id`, which a record places on the machine `named`. One that was renamed or
@@ -35,7 +34,7 @@ pub(crate) fn machines_of_key(
 
 /// The keys that have the id `id`, or had it before a correction gave them another.
 fn bearers(rows: &dyn Rows, id: KeyId, named: Option<&MachineId>) -> Result<Vec<KeyRecord>, StateError> {
-    let mut keys = Vec::from_iter(keys::key(rows, id)?);
+    let mut keys = Vec::from_iter(computers::key(rows, id)?);
     let mut others = KeySources::read(rows, id)?.rivals;
     // No row is left under the id that a key had while it was disputed.
     if let Some(named) = named.filter(|_| keys.is_empty()) {
@@ -44,7 +43,7 @@ fn bearers(rows: &dyn Rows, id: KeyId, named: Option<&MachineId>) -> Result<Vec<
         }
     }
     for other in others {
-        if let Some(key) = keys::key(rows, other)?
+        if let Some(key) = computers::key(rows, other)?
             && SecretRecord::read(rows, key.fingerprint)?.former_ids.contains(&id)
         {
             keys.push(key);

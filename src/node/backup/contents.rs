@@ -3,11 +3,11 @@
 
 use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
-use strongroom_domain::keys::{self, KeyRecord, KeyringRecord};
+use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::{audit, trail};
+use strongroom_domain::{audit, computers, trail};
 use strongroom_store::snapshot::{SnapshotFile, SnapshotRows};
 use strongroom_trail::ChainHead;
 use strongroom_upgrade::is_of_earlier_release;
@@ -115,7 +115,7 @@ impl BackupContents {
     pub(super) fn for_each_key(&self, mut visit: impl FnMut(&KeyRecord)) -> Result<(), BackupError> {
         let mut after: Option<KeyId> = None;
         loop {
-            let page = keys::keys_after(&self.rows, after, PAGE_KEYS)?;
+            let page = computers::keys_after(&self.rows, after, PAGE_KEYS)?;
             let Some(last) = page.last() else { return Ok(()) };
             after = Some(last.id);
             page.iter().for_each(&mut visit);

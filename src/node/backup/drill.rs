@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::computers::{self, key_of};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_domain::{audit, trail};
@@ -68,9 +68,9 @@ fn draw_sample(contents: &BackupContents) -> Result<Vec<KeyId>, BackupError> {
 fn compare(restored: &View, node: &Node, sample: &[KeyId], audit: ChainHead) -> Result<(), BackupError> {
     let keyring = node.keyring_cache().open_another(&restored.required(ONLY_ROW)?)?;
     for id in sample {
-        let key: KeyRecord = restored.required(&id.row_key())?;
+        let key = key_of(restored, *id)?.key;
         keyring.check_kept(&key)?;
-        if keys::key(&node.view()?, *id)?.is_none_or(|live| live.fingerprint != key.fingerprint) {
+        if computers::key(&node.view()?, *id)?.is_none_or(|live| live.fingerprint != key.fingerprint) {
             return Err(BackupError::Differs(format!(
                 "key {id} is in the backup, but is missing or different in the cluster. Keep this backup, \
                  and check in the audit trail whether the key was purged"

@@ -105,7 +105,7 @@ impl Records {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::callers::scope::Scope;
-    use strongroom_domain::computers::MachineRecord;
+    use strongroom_domain::computers::Computer;
     use strongroom_domain::reports::MachineFilter;
     use strongroom_domain::reports::census::LineOrder;
     use strongroom_domain::reports::kept::CensusKeeper;
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn a_census_comes_back_only_whole_and_for_its_cluster() {
         let (mut state, mut keeper, now) = (Memory::new(), CensusKeeper::default(), Timestamp(9));
-        state.put(&MachineRecord::first_heard_of("PC-1".parse().unwrap(), now));
+        state.put(&Computer::first_heard_of("PC-1".parse().unwrap(), now));
         keeper.step(&state, LogPosition { term: 1, index: 7 }, now).unwrap();
         let (dir, [own, other]) =
             (tempfile::tempdir().unwrap(), [1, 2].map(|n| ClusterId(Uuid::from_u128(n))));

@@ -11,6 +11,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use strongroom_domain::computers::Computer;
 use strongroom_domain::salvage::unapplied::{Unapplied, UnappliedKey};
 use strongroom_domain::salvage::{LostChange, of_unapplied};
 use strongroom_domain::state::{Row, StateError, decode_row};
@@ -201,8 +202,9 @@ fn changes_from(
         replay.include(&mut trial, position, &record)?;
     }
     let Some((position, heads)) = first else { return Ok(None) };
+    let access = Vec::from_iter(written(&trial)?.into_iter().map(|computer: Computer| computer.access));
     let before = (heads.audit.sequence, heads.last_stamp);
-    Ok(Some((position, of_unapplied(&trial, before, &written(&trial)?, written(&trial)?)?)))
+    Ok(Some((position, of_unapplied(&trial, before, &access, written(&trial)?)?)))
 }
 
 fn written<R: Row>(trial: &Transaction) -> Result<Vec<R>, StateError> {

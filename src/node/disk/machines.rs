@@ -1,9 +1,7 @@
 //! All rows about each machine, from one scan of the database. The scan writes them to temporary files, which
 //! are then joined machine by machine.
 //!
-//! Machines, their contacts, inventory, access, exemptions and changes are stored in the order of machine ids, and
-//! are read side by side. Keys and their histories are stored in the order of key ids, so these two are
-//! joined first, and sorted by machine. Of each machine's changes, only the one in force at the requested
+//! All of these tables are in the order of machine ids, and are read side by side. Of each machine's changes, only the one in force at the requested
 //! time is taken, and the next one.
 
 use std::iter::Peekable;
@@ -12,38 +10,30 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use strongroom_domain::compliance::CompliancePolicyRecord;
 use strongroom_domain::compliance::rules::{FormerPolicy, ReportRules, StoredPolicy};
-use strongroom_domain::computers::devices::agent_record::AgentRecord;
+use strongroom_domain::computers::Computer;
+use strongroom_domain::computers::keys::stored::KeyApart;
 use strongroom_domain::computers::past::MachinePast;
 use strongroom_domain::computers::reported::ComplianceChange;
 use strongroom_domain::computers::reported::history::AROUND_MAX;
 use strongroom_domain::enrolment::RevokedKeys;
-use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::reports::{Bundle, without_secrets};
-use strongroom_domain::state::keyed::Keyed;
+use strongroom_domain::reports::{Bundle, remove_secret};
 use strongroom_domain::state::{StateError, Table};
 use strongroom_store::StoreError;
 use strongroom_store::export::RowSink;
 use strongroom_store::format::record;
-use strongroom_store::spool::sort::{Sorted, Sorter};
-use strongroom_store::spool::{Spool, SpoolFile, SpoolReader, SpoolRecord, SpoolWriter};
+use strongroom_store::spool::{Spool, SpoolReader, SpoolRecord, SpoolWriter};
 use strongroom_values::ids::Timestamp;
 
 /// The tables for a [`MachineSink`] that reports on a time in the past.
 pub const TABLES_WITH_CHANGES: &[Table] = &[
     Table::Policy,
     Table::CompliancePolicy,
-    Table::Machine,
-    Table::Inventory,
-    Table::Access,
-    Table::Key,
-    Table::KeyHistory,
+    Table::Computer,
+    Table::KeyApart,
     Table::LastContact,
-    Table::Compliance,
     Table::Exemption,
-    Table::Agent,
     Table::RevokedKeys,
     Table::FormerPolicy,
     Table::FormerFact,
@@ -54,7 +44,6 @@ pub const TABLES: &[Table] = TABLES_WITH_CHANGES.split_at(TABLES_WITH_CHANGES.le
 
 /// Collects the rows that reports need, without sealed secrets.
 pub struct MachineSink {
-    spool: Spool,
     policy: Option<CompliancePolicyRecord>,
     /// The policy of reveals, which has the members of groups.
     reveals: Option<PolicyRecord>,
@@ -63,14 +52,11 @@ pub struct MachineSink {
     machines: SpoolWriter,
     former_facts: SpoolWriter,
     contacts: SpoolWriter,
-    inventory: SpoolWriter,
-    access: SpoolWriter,
-    compliance: SpoolWriter,
+
     exemptions: SpoolWriter,
-    agents: SpoolWriter,
+
     changes: ChangeFilter,
     keys: SpoolWriter,
-    histories: SpoolWriter,
 }
 
 impl RowSink for MachineSink {
@@ -85,19 +71,21 @@ impl RowSink for MachineSink {
             Table::FormerPolicy => self.former_policies.push(decoded(table, value)?),
             Table::RevokedKeys => self.revoked_keys = decoded(table, value)?,
             Table::FormerFact => self.former_facts.write(key, value)?,
-            Table::Machine => self.machines.write(key, value)?,
-            Table::LastContact => self.contacts.write(key, value)?,
-            Table::Inventory => self.inventory.write(key, value)?,
-            Table::Access => self.access.write(key, value)?,
-            Table::Compliance => self.compliance.write(key, value)?,
-            Table::Exemption => self.exemptions.write(key, value)?,
-            Table::Agent => self.agents.write(key, value)?,
-            Table::ComplianceChange => self.changes.take(key, value)?,
-            Table::Key => {
-                let record: KeyRecord = decoded(table, value)?;
-                self.keys.write(key, &record::encode(&without_secrets(record)))?;
+            Table::Computer => {
+                let mut computer: Computer = decoded(table, value)?;
+                computer.keys.iter_mut().for_each(remove_secret);
+                self.machines.write(key, &record::encode(&computer))?;
             }
-            Table::KeyHistory => self.histories.write(key, value)?,
+            Table::LastContact => self.contacts.write(key, value)?,
+
+            Table::Exemption => self.exemptions.write(key, value)?,
+
+            Table::ComplianceChange => self.changes.take(key, value)?,
+            Table::KeyApart => {
+                let mut apart: KeyApart = decoded(table, value)?;
+                remove_secret(&mut apart.stored);
+                self.keys.write(key, &record::encode(&apart))?;
+            }
             _ => return Err(unexpected()),
         }
         Ok(())
@@ -116,15 +104,11 @@ impl MachineSink {
             machines: spool.file()?,
             former_facts: spool.file()?,
             contacts: spool.file()?,
-            inventory: spool.file()?,
-            access: spool.file()?,
-            compliance: spool.file()?,
+
             exemptions: spool.file()?,
-            agents: spool.file()?,
+
             changes: ChangeFilter { as_of, most: AROUND_MAX, last: None, count: None, taken: spool.file()? },
             keys: spool.file()?,
-            histories: spool.file()?,
-            spool,
         })
     }
 
@@ -145,24 +129,21 @@ impl MachineSink {
         ReportRules::new(&present, &self.former_policies, self.revoked_keys.clone())
     }
 
-    /// The collected rows, machine by machine in the order of their ids. Blocks; sorts the keys first.
+    /// The collected rows, machine by machine in the order of their ids. Blocks.
     ///
     /// # Errors
     /// [`StoreError::SpoolFull`], [`StoreError::Io`]; [`StoreError::State`] if a row does not decode.
     pub fn bundles(self) -> Result<Bundles, StoreError> {
-        let keys = by_machine(self.spool, &self.keys.finish()?, &self.histories.finish()?)?;
         let peekable = |writer: SpoolWriter| Ok::<_, StoreError>(writer.finish()?.reader().peekable());
         Ok(Bundles {
             machines: self.machines.finish()?.reader(),
             contacts: peekable(self.contacts)?,
-            inventory: peekable(self.inventory)?,
-            access: peekable(self.access)?,
-            compliance: peekable(self.compliance)?,
+
             exemptions: peekable(self.exemptions)?,
-            agents: peekable(self.agents)?,
+
             former_facts: peekable(self.former_facts)?,
             changes: peekable(self.changes.finish()?)?,
-            keys: keys.peekable(),
+            keys: peekable(self.keys)?,
         })
     }
 }
@@ -220,35 +201,16 @@ impl ChangeFilter {
     }
 }
 
-/// Keys with their histories, by machine and key id.
-fn by_machine(spool: Spool, keys: &SpoolFile, histories: &SpoolFile) -> Result<Sorted, StoreError> {
-    let mut sorter = Sorter::new(spool);
-    let mut histories = histories.reader().peekable();
-    for record in keys.reader() {
-        let (id, value) = record?;
-        let key: KeyRecord = decoded(Table::Key, &value)?;
-        let history = one(&mut histories, Table::KeyHistory, &id)?;
-        let none = KeyHistory { key_id: key.id, disclosed_at: None, retired_at: None, replaced_by: None };
-        let mut place = MachineKey::prefix(&key.machine);
-        place.extend_from_slice(&id);
-        let known = (key, history.unwrap_or(none));
-        sorter.push(&place, &record::encode(&known))?;
-    }
-    sorter.finish()
-}
-
 /// All rows about each machine, in the order of machine ids.
 pub struct Bundles {
     machines: SpoolReader,
     contacts: Peekable<SpoolReader>,
-    inventory: Peekable<SpoolReader>,
-    access: Peekable<SpoolReader>,
-    compliance: Peekable<SpoolReader>,
+
     exemptions: Peekable<SpoolReader>,
-    agents: Peekable<SpoolReader>,
+
     former_facts: Peekable<SpoolReader>,
     changes: Peekable<SpoolReader>,
-    keys: Peekable<Sorted>,
+    keys: Peekable<SpoolReader>,
 }
 
 impl Bundles {
@@ -257,15 +219,12 @@ impl Bundles {
         let prefix = [id, &[0]].concat();
         let is_of_machine = |key: &[u8]| key.starts_with(&prefix);
         let contact = one(&mut self.contacts, Table::LastContact, id)?;
-        let inventory = one(&mut self.inventory, Table::Inventory, id)?;
-        let access = one(&mut self.access, Table::Access, id)?;
-        let compliance = one(&mut self.compliance, Table::Compliance, id)?;
+
         let exemption = one(&mut self.exemptions, Table::Exemption, id)?;
-        let agent = one(&mut self.agents, Table::Agent, id)?.map(|keyed: Keyed<AgentRecord>| keyed.row);
+
         let mut keys = Vec::new();
         while let Some(value) = taken(&mut self.keys, &prefix, is_of_machine)? {
-            let (key, history) = decoded(Table::Key, &value)?;
-            keys.push(MachineKeyState { key, history });
+            keys.push(decoded::<KeyApart>(Table::KeyApart, &value)?.stored);
         }
         let mut changes = Vec::new();
         while let Some(value) = taken(&mut self.changes, &prefix, is_of_machine)? {
@@ -275,9 +234,8 @@ impl Bundles {
         while let Some(value) = taken(&mut self.former_facts, &prefix, is_of_machine)? {
             past.0.push(decoded(Table::FormerFact, &value)?);
         }
-        let machine = decoded(Table::Machine, machine)?;
-        Ok(Bundle { machine, access, inventory, contact, compliance, exemption, keys, changes, agent, past }
-            .with_last_times())
+        let machine = decoded(Table::Computer, machine)?;
+        Ok(Bundle { machine, contact, exemption, keys, changes, past }.completed())
     }
 }
 

@@ -3,7 +3,7 @@
 //! `raft::salvage` gives it back from the old one.
 
 use strongroom_domain::audit::{Event as _, EventKind, Heads};
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::KeyIndex;
 use strongroom_domain::state::Table;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};
 use strongroom_domain::trail::AuditRecord;
@@ -19,14 +19,14 @@ pub(super) fn has_more(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) ->
 
 /// Whether `old` has a key of an entry up to `upto` that `new` lacks, or holds with another secret.
 fn has_more_keys(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
-    let secret = |value: &[u8]| decode_row::<KeyRecord>(value).map(|key| key.fingerprint);
+    let secret = |value: &[u8]| decode_row::<KeyIndex>(value).map(|key| key.fingerprint);
     let mut kept = new.table(Table::Key as u8).peekable();
     for row in old.table(Table::Key as u8) {
         let (id, key) = row?;
         while kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other < id)).is_some() {}
         match kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other == id)) {
             Some(Ok((_, same))) if same == key || secret(&same).ok() == secret(&key).ok() => {}
-            _ if decode_row::<KeyRecord>(&key).is_ok_and(|key| key.position.index > upto) => {}
+            _ if decode_row::<KeyIndex>(&key).is_ok_and(|key| key.position.index > upto) => {}
             _ => return Ok(true),
         }
     }

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings, WebhookFormat};
 use strongroom_domain::audit::Event as _;
 use strongroom_domain::audit::facts::{AuditOutcome, Facts};
-use strongroom_domain::computers::{self, Computer};
-use strongroom_domain::keys;
+use strongroom_domain::computers::{self, Access};
 use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
@@ -74,15 +73,15 @@ fn mailboxes(settings: &ReceiverSettings) -> Vec<Option<String>> {
     }
 }
 
-fn machine_of(rows: &dyn Rows, facts: &Facts<'_>) -> Result<Option<Computer>, StateError> {
+fn machine_of(rows: &dyn Rows, facts: &Facts<'_>) -> Result<Option<Access>, StateError> {
     if let Some(machine) = facts.machine.map(|id| computers::machine(rows, id)).transpose()?.flatten() {
-        return Ok(Some(Computer::read(rows, &machine.id)?));
+        return Ok(Some(machine.access.clone()));
     }
     // The machine was renamed since, or the record names only the key.
-    let key = facts.key_id.map(|id| keys::key(rows, id)).transpose()?.flatten();
+    let key = facts.key_id.map(|id| computers::key(rows, id)).transpose()?.flatten();
     match key.map(|key| computers::machine(rows, &key.machine)).transpose()?.flatten() {
-        Some(machine) => Ok(Some(Computer::read(rows, &machine.id)?)),
-        None => Ok(facts.machine.cloned().map(Computer::none)),
+        Some(machine) => Ok(Some(machine.access.clone())),
+        None => Ok(facts.machine.cloned().map(Access::none)),
     }
 }
 
@@ -91,7 +90,7 @@ fn is_in_groups(
     rows: &dyn Rows,
     policy: &Policy,
     groups: &[String],
-    machine: Option<&Computer>,
+    machine: Option<&Access>,
 ) -> Result<bool, StateError> {
     let Some(machine) = machine.filter(|_| !groups.is_empty()) else { return Ok(groups.is_empty()) };
     let patterns = PatternSet::new(groups.iter().filter_map(|group| policy.groups.get(group)).flatten());
@@ -103,7 +102,7 @@ fn user_addresses(
     rows: &dyn Rows,
     policy: &Policy,
     settings: &ReceiverSettings,
-    machine: &Computer,
+    machine: &Access,
     at: Timestamp,
 ) -> Result<BTreeSet<String>, StateError> {
     let mut addresses = BTreeSet::new();

@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, join_all};
 use strongroom_config::Config;
 use strongroom_domain::cluster::lineage::Lineage;
 use strongroom_domain::cluster::{self, NODES_MAX, NodeRecord};
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::people::invitations::NodeKeyRecord;
 use strongroom_domain::state::{RowsExt as _, StateError, features};
 use strongroom_protocol::proto::peer::DescribeResponse;
@@ -201,7 +201,7 @@ fn read_plan(
 ) -> Result<(RestorePlan, Vec<NodeRecord>), StateError> {
     let rows = &contents.rows;
     let mut plan = RestorePlan { objections: objections(config, contents)?, ..RestorePlan::default() };
-    let mut machines: Vec<MachineRecord> = rows.rows(&[], None, PAGE_MACHINES)?;
+    let mut machines: Vec<Computer> = rows.rows(&[], None, PAGE_MACHINES)?;
     while let Some(after) = machines.last().map(|last| last.id.row_key()) {
         for owing in machines.into_iter().filter(|machine| machine.rotation_owed_since.is_some()) {
             plan.rotations_owed += 1;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use strongroom_domain::approvals;
 use strongroom_domain::callers::Operation;
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::reported::LastContact;
 use strongroom_domain::people::invitations::{PROFILES_MAX, ProfileRecord};
 use strongroom_domain::people::setup::profiles_of_setup;
@@ -138,7 +138,7 @@ impl Service {
 
     /// Whether this replica knows any machine.
     pub(crate) fn has_machines(&self) -> Result<bool, ServiceError> {
-        Ok(!self.node.view()?.rows::<MachineRecord>(&[], None, 1)?.is_empty())
+        Ok(!self.node.view()?.rows::<Computer>(&[], None, 1)?.is_empty())
     }
 
     /// Whether a key was ever revealed. The first reveal makes this row, and it is never deleted.

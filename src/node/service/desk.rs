@@ -10,7 +10,7 @@ use strongroom_domain::reveals::journal::approvals::open_approvals;
 use strongroom_domain::reveals::tallies;
 use strongroom_domain::reveals::unlisted::key_meant_by;
 use strongroom_domain::trail::key_requests::{self, KeyRequest, RequestState};
-use strongroom_domain::{approvals, keys, policy};
+use strongroom_domain::{approvals, computers, policy};
 use strongroom_values::ids::{Identity, KeyId, Role, VolumeId};
 use strongroom_values::tally::DAY_MS;
 use tokio::time::timeout;
@@ -115,7 +115,7 @@ impl Service {
                     continue;
                 }
                 ended += usize::from(!request.state.is_open());
-                let key = keys::key(&members.over(view), request.key_id)?;
+                let key = computers::key(&members.over(view), request.key_id)?;
                 // A denied request knows the machine of another desk's key.
                 request.machine.take_if(|_| members.is_limited() && key.is_none());
                 let user = request.by.user().or_else(|| request.user.clone());

@@ -2,13 +2,13 @@
 //! receipt.
 
 use strongroom_domain::callers::reason::{EndCause, Reason};
-use strongroom_domain::computers::{Computer, MachineRecord};
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::computers::{self, Access, key_of};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::policy;
 use strongroom_domain::reveals::Reveal;
 use strongroom_domain::reveals::decide::{self, Disclosure, RevealGrounds, RevealRequest};
 use strongroom_domain::reveals::tallies::RevealTally;
-use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::ties::assignments::Assignment;
 use strongroom_protocol::proto::{Freshness, RecoverResponse, RevealWarning};
 use strongroom_protocol::signed::receipt::disclosure::{
@@ -204,12 +204,12 @@ impl Remarks {
         by: &Identity,
         named: Option<&UserName>,
     ) -> Result<Self, StateError> {
-        let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-        let rights = Computer::read(rows, &machine.id)?;
+        let machine = computers::required(rows, &key.machine)?;
+        let rights = &machine.access;
         let holders = rights.holders(rows, key, now())?.into_iter();
         let names = Vec::from_iter(holders.flat_map(|one| [&one.user, rights.shown_name(&one.user)]));
         // The help desk checks its caller against these.
-        let mut users = machine.users;
+        let mut users = rights.users();
         users.retain(|user| names.contains(&user));
         if let Some(own) = &by.user() {
             let listed_as = rights.shown_name(own);
@@ -218,7 +218,7 @@ impl Remarks {
         let (mut stranger, mut warning) = (None, RevealWarning::default());
         match named {
             _ if !is_unchecked(by) => {}
-            None => warning.removed_at_ms = last_removal(&rights).map(|at| at.0),
+            None => warning.removed_at_ms = last_removal(rights).map(|at| at.0),
             Some(named) => {
                 let cause = decide::reason_for(rows, key, named, now())
                     .inspect_err(|error| tracing::error!(%error, "the right of a user cannot be read"))
@@ -232,7 +232,7 @@ impl Remarks {
                 }
             }
         }
-        Ok(Self { users, stranger, warning, replaced_by: keys::history(rows, key.id)?.replaced_by })
+        Ok(Self { users, stranger, warning, replaced_by: key_of(rows, key.id)?.history.replaced_by })
     }
 }
 
@@ -242,7 +242,7 @@ fn is_unchecked(by: &Identity) -> bool {
 }
 
 /// When an officer last removed somebody who is no user again, if that was recently.
-fn last_removal(rights: &Computer) -> Option<Timestamp> {
+fn last_removal(rights: &Access) -> Option<Timestamp> {
     let removed_at = |own: &Assignment| {
         let (at, cause) = own.end?;
         let is_recent = now().0.saturating_sub(at.0) < REMOVAL_WARNS_FOR_MS;

@@ -3,10 +3,10 @@
 
 use strongroom_domain::callers::Operation;
 use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::computers;
 use strongroom_domain::computers::names::domain_by;
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::escrow::{Escrow, Escrowed};
-use strongroom_domain::keys;
 use strongroom_protocol::proto::{
     self, EscrowRequest, EscrowResponse, ImportMachinesRequest, ImportMachinesResponse, SalvageRequest,
     SalvageResponse,
@@ -138,7 +138,7 @@ impl Service {
         machine: &MachineId,
     ) -> Result<(), NodeError> {
         let (Some(_), Some(key_id)) = (&deposit.package, deposit.key_id) else { return Ok(()) };
-        let stored = keys::key(&self.node.view()?, key_id)?.filter(|key| key.machine == *machine);
+        let stored = computers::key(&self.node.view()?, key_id)?.filter(|key| key.machine == *machine);
         if let Some(key) = stored
             && (deposit.volume.is_of_directory() || deposit.volume.is_same(&key.volume))
             && !deposit.volume.is_more_exact_than(&key.volume)

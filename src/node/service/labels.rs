@@ -5,7 +5,7 @@ use strongroom_domain::callers::denial::Denial;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::computers::names::{domain_by, resolve};
 use strongroom_domain::computers::scope::unit_awaits_undo;
-use strongroom_domain::computers::{self, Computer, MACHINES_PER_ENTRY_MAX};
+use strongroom_domain::computers::{self, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::dispatch::{AccessAction, Action};
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::{Rows, StateError};
@@ -91,7 +91,7 @@ fn is_news(
     id: &MachineId,
 ) -> Result<bool, StateError> {
     let Some(machine) = computers::machine(rows, id)? else { return Ok(true) };
-    let computer = Computer::read(rows, &machine.id)?;
+    let computer = &machine.access;
     Ok(computer.is_new_label(caller.source.device(), label)
         || (!label.unit.is_empty() && unit_awaits_undo(rows, id)?))
 }

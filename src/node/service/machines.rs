@@ -5,7 +5,7 @@ use strongroom_domain::callers::denial::Denial;
 use strongroom_domain::computers::life::RetiredBy;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::computers::names::{NamedMachine, resolve};
-use strongroom_domain::computers::{self, Computer, MACHINES_PER_ENTRY_MAX};
+use strongroom_domain::computers::{self, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::import_log::ImportOutcome;
 use strongroom_domain::imports::StatedUsers;
@@ -129,8 +129,8 @@ fn is_known(rows: &dyn Rows, message: proto::ImportedMachine) -> Result<bool, St
     };
     let NamedMachine::Known(id) = resolve(rows, &name, &description.domain)? else { return Ok(false) };
     let Some(known) = computers::machine(rows, &id)? else { return Ok(false) };
-    let access = Computer::read(rows, &known.id)?;
-    let stored = computers::inventory(rows, &id)?.map(|row| row.description).unwrap_or_default();
+    let access = &known.access;
+    let stored = known.inventory.clone().unwrap_or_default();
     let label = MachineLabel::read(name, &description.domain, "", &serial).in_unit(&unit);
     let comes_back = access.life.retirement().is_some_and(|retirement| {
         retirement.cause == RetiredBy::Undo

@@ -14,7 +14,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use strongroom_domain::callers::Operation;
 use strongroom_domain::callers::source::{SOURCE_ADDRESS_MAX_BYTES, Source};
-use strongroom_domain::keys::{self, KeyRecord, KeyringRecord};
+use strongroom_domain::computers;
+use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_domain::people::Person;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
@@ -232,7 +233,7 @@ impl Service {
         let mut response = self.unless_removed(self.reveal(caller, request, Hop::Relayed)).await?;
         (response.secret, response.package) = Default::default();
         let key_id: KeyId = response.key_id.parse()?;
-        let read = self.read_state(move |view| Ok((keys::key(view, key_id)?, view.required(ONLY_ROW)?)));
+        let read = self.read_state(move |view| Ok((computers::key(view, key_id)?, view.required(ONLY_ROW)?)));
         let (key, keyring): (_, KeyringRecord) = read.await?;
         let shown = response.receipt.as_ref().map(|receipt| &receipt.fingerprint);
         let key =

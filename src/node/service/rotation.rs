@@ -6,8 +6,8 @@ use strongroom_domain::computers::reported::contact::is_contact_due;
 use strongroom_domain::computers::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::filing::rotation::ConfirmKey;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sealer::NoSealer;
-use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::state::StateError;
 use strongroom_domain::{audit, computers};
 use strongroom_protocol::proto::{
@@ -157,7 +157,7 @@ impl Service {
             let machine = machine.clone();
             let is_settled = self.node.read_briefly(move |node| {
                 let view = node.view()?;
-                let is_same = keys::key(&view, key_id)?.is_some_and(|key| {
+                let is_same = computers::key(&view, key_id)?.is_some_and(|key| {
                     key.state == KeyState::Active && key.fingerprint.0[..] == fingerprint[..]
                 });
                 // The cluster may need the secret again, as after a salvage or a move of the key.
@@ -193,7 +193,7 @@ impl Service {
 /// replica that lags has an earlier contact, and so errs towards an entry.
 fn may_be_repeated(view: &View, key_id: KeyId, at: Timestamp) -> Result<bool, StateError> {
     let is_in_use = |key: &KeyRecord| matches!(key.state, KeyState::Active | KeyState::Disclosed);
-    let Some(key) = keys::key(view, key_id)?.filter(is_in_use) else { return Ok(false) };
+    let Some(key) = computers::key(view, key_id)?.filter(is_in_use) else { return Ok(false) };
     Ok(!is_contact_due(computers::last_contact(view, &key.machine)?.map(|last| last.at), at))
 }
 

@@ -277,7 +277,7 @@ impl RestorableKey {
                 escrowed_by: self.escrowed_by.clone(),
                 position: self.position,
             },
-            history: self.history.clone(),
+            history: self.history,
             seen: self.seen.clone(),
             instead_of: (id != old_id).then_some(old_id),
         })
@@ -314,12 +314,6 @@ impl TryFrom<proto::KeptKey> for RestorableKey {
         let (_, ImportedDeposit { deposit, .. }) = wire::deposit(escrow)?;
         let history = message.history.map(|history| {
             Ok(KeyHistory {
-                key_id: deposit.key_id.ok_or_else(|| {
-                    Invalid::new(
-                        "key_id",
-                        "The salvage sent a key without its ID. Run it with the same release as the nodes.",
-                    )
-                })?,
                 disclosed_at: history.disclosed_at_ms.map(Timestamp),
                 retired_at: history.retired_at_ms.map(Timestamp),
                 replaced_by: wire::optional(&history.replaced_by, str::parse)?,

@@ -19,7 +19,7 @@ mod secrets;
 
 use strongroom_domain::audit;
 use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
@@ -86,7 +86,7 @@ fn note_review(state: &mut dyn State, before: FeatureLevel, at: Timestamp) -> Re
     if before < NAMES_WITH_SPACES {
         state.delete::<ReviewRecord>(ONLY_ROW);
     }
-    if before < LEVEL_OF_0_4 && state.rows::<MachineRecord>(&[], None, 1)?.is_empty() {
+    if before < LEVEL_OF_0_4 && state.rows::<Computer>(&[], None, 1)?.is_empty() {
         state.put(&ReviewRecord { done_at: at });
     }
     Ok(())

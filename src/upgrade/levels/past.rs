@@ -9,7 +9,7 @@ use strongroom_domain::compliance::{self, ComplianceEvent};
 use strongroom_domain::computers::devices::Sender;
 use strongroom_domain::computers::devices::enrolled::EnrolmentKeyRecord;
 use strongroom_domain::computers::past::{self, Fact, Users};
-use strongroom_domain::computers::{self, Computer, MachineRecord};
+use strongroom_domain::computers::{self, Access, Computer};
 use strongroom_domain::enrolment::{EnrolmentEvent, RevokedKeys};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::{self, PolicyEvent};
@@ -107,13 +107,13 @@ fn store_policies(state: &mut dyn State, records: &[AuditRecord], at: Timestamp)
 }
 
 /// Stores the past of a computer whose rows have just been converted.
-pub(super) fn store_facts(state: &mut dyn State, machine: &MachineRecord) -> Result<(), StateError> {
+pub(super) fn store_facts(state: &mut dyn State, machine: &Computer) -> Result<(), StateError> {
     // The conversion has recorded its own changes, as if the old rows had been true at all times.
     past::delete(state, &machine.id)?;
     let Some(access) = computers::access(state, &machine.id)? else { return Ok(()) };
     let ends = access.assignments.iter().filter_map(|own| own.end.map(|(at, _)| at));
     for until in access.assignments.iter().map(|own| own.first).chain(ends).collect::<BTreeSet<_>>() {
-        past::note(state, &machine.id, Fact::Users(users_before(&access, machine, until)), until)?;
+        past::note(state, &machine.id, Fact::Users(users_before(&access, until)), until)?;
     }
     // The time of a revocation is not stored, but the device had access at its last check-in.
     if access.sender.is_revoked
@@ -125,10 +125,9 @@ pub(super) fn store_facts(state: &mut dyn State, machine: &MachineRecord) -> Res
     Ok(())
 }
 
-fn users_before(access: &Computer, machine: &MachineRecord, until: Timestamp) -> Users {
+fn users_before(access: &Access, until: Timestamp) -> Users {
     let mut then = access.clone();
     then.assignments.retain(|own| own.first < until && own.end.is_none_or(|(at, _)| at >= until));
     then.assignments.iter_mut().for_each(|own| own.end = None);
-    let users = then.people().into_iter().map(|(user, _)| user).collect();
-    Users::of(&MachineRecord { users, ..machine.clone() }, Some(&then))
+    Users::of(&then)
 }

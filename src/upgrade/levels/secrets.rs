@@ -2,8 +2,8 @@
 //! disclosed when it is next sent.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::keys;
-use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::computers::{self, key_of};
+use strongroom_domain::keys::StoredKey;
 use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::state::keyed::KeyedRow;
 use strongroom_domain::state::{State, StateError, StateExt as _, Table};
@@ -35,13 +35,13 @@ pub(super) fn index(state: &mut dyn State, is_missing: bool, at: Timestamp) -> R
     } else if !is_missing {
         return Ok(());
     }
-    while let keys = keys::keys_after(state, after, PAGE_KEYS)?
+    while let keys = computers::keys_after(state, after, PAGE_KEYS)?
         && let Some(last) = keys.last()
     {
         after = Some(last.id);
         for key in keys {
             let mut secret = SecretRecord::read(state, key.fingerprint)?;
-            let MachineKeyState { key, history } = MachineKeyState::of(state, key)?;
+            let StoredKey { key, history, .. } = key_of(state, key.id)?;
             let seen_at = history.disclosed_at.or((key.state == KeyState::Disclosed).then_some(at));
             secret.seen_at = secret.seen_at.or(seen_at);
             if !secret.keys.contains(&key.id) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::callers::reason::{EndCause, Reason};
-use strongroom_domain::computers::Computer;
+use strongroom_domain::computers::Access;
 use strongroom_domain::computers::listings::Stated;
 use strongroom_domain::salvage::Change;
 use strongroom_domain::state::Table;
@@ -150,7 +150,7 @@ impl Evidence {
     }
 
     /// Splits the plain records of a computer's two rows. Today's row gets one assignment for each name, and no ties.
-    pub fn split(mut row: Value, usage: Option<Value>) -> Result<(Computer, Self), FormatError> {
+    pub fn split(mut row: Value, usage: Option<Value>) -> Result<(Access, Self), FormatError> {
         #[derive(Deserialize)]
         struct ClosedKey {
             key_id: KeyId,

@@ -7,7 +7,7 @@ use strongroom_domain::computers::devices::system_volume::SystemVolume;
 use strongroom_domain::computers::devices::{KnownDevice, TrustLevel};
 use strongroom_domain::computers::life::{Loss, MachineLife, RetiredBy, Retirement};
 use strongroom_domain::computers::names::labels::MachineLabel;
-use strongroom_domain::computers::{Computer, ComputerEvent};
+use strongroom_domain::computers::{Access, ComputerEvent};
 use strongroom_domain::dispatch::AccessAction;
 use strongroom_domain::import_log::ImportOutcome;
 use strongroom_domain::people::person::{Binding, NameSource, PersonName};
@@ -15,11 +15,11 @@ use strongroom_domain::people::{Person, PersonEvent};
 use strongroom_domain::reveals::decide::RepeatLimit;
 use strongroom_domain::ties::TieEvent;
 use strongroom_domain::ties::assignments::{AssignedBy, Assignment, Assignments, Imports};
-use strongroom_rows::TablesMut as _;
 use strongroom_values::ids::{DeviceId, PersonId, UserName};
 use strongroom_values::words::TpmState;
 
-use super::{OldReply, *};
+use super::OldReply;
+use super::*;
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]
@@ -75,7 +75,7 @@ fn rows_keep_decoding() {
     let (proved, first_seen) = (vec![key_id()], Timestamp(5));
     let device =
         KnownDevice { id: DEVICE, identity: asked_by(), standing: TrustLevel::Proved, first_seen, proved };
-    let access = Computer {
+    let access = Access {
         absorbing: None,
         machine: machine(),
         assignments: Assignments(
@@ -90,7 +90,7 @@ fn rows_keep_decoding() {
         names: vec!["Desk".to_owned()],
         claimed_names: vec!["Other".to_owned()],
         serial: MachineId::of_serial("S1"),
-        earlier_namesakes: 2,
+
         former_ids: vec![machine()],
         imports: Imports(vec![run]),
         confirmed: vec![key_id()],
@@ -117,11 +117,11 @@ fn rows_keep_decoding() {
         tpm: TpmState::Ready,
         unit: "corp/Berlin".to_owned(),
         former_units: vec!["corp/Board".to_owned()],
-        ..Computer::none(machine())
+        ..Access::none(machine())
     };
-    let mut old = super::levels::RawRows::default();
-    old.set(38, &access.key(), &|bytes| bytes.extend(stored("row access").unwrap()));
-    assert_eq!(old.loaded().all::<Computer>(), [access]);
+    let old = super::levels::RawRows::default().with(5, &[1], "row machine").with(38, &[1], "row access");
+    let [computer] = &old.loaded().all::<Computer>()[..] else { panic!() };
+    assert_eq!((&computer.access, computer.earlier_namesakes), (&access, 2));
     check("access standings", &TrustLevel::ALL);
     let subject = Subject::new("https://login.corp.example", "1").unwrap();
     let person = Person {

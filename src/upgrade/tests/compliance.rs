@@ -3,11 +3,10 @@
 use strongroom_domain::compliance::exemptions::{DecideExemption, ExemptionTally, RequestExemption};
 use strongroom_domain::compliance::upload::Contact;
 use strongroom_domain::compliance::{ComplianceEvent, CompliancePolicyRecord};
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::exemption::{
     EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
 };
-use strongroom_domain::computers::inventory::InventoryRecord;
 use strongroom_domain::computers::reported::contact::{Ahead, CONFIRMATIONS_MAX};
 use strongroom_domain::computers::reported::history::RunEntry;
 use strongroom_domain::computers::reported::{
@@ -29,6 +28,7 @@ use strongroom_values::words::{
 };
 use uuid::Uuid;
 
+use super::levels::RawRows;
 use super::{check, encode};
 
 /// The variants and tables with vectors in this file.
@@ -144,9 +144,9 @@ fn commands_of_compliance_keep_decoding() {
 fn rows_of_compliance_keep_decoding() {
     let told = |at, late: Option<u64>| ReportTime { at: Timestamp(at), late: late.map(Timestamp) };
     let record = ComplianceRecord { report: report(), at: Timestamp(1_700_000_000_000), since: Timestamp(3) };
-    check("row compliance", &record);
-    let ImportedMachine { machine, description, .. } = imported();
-    check("row inventory", &InventoryRecord { machine, description });
+    let old = RawRows::default().with(5, &[1], "row machine").with(21, &[1], "row compliance");
+    let [computer] = &old.with(28, &[1], "row inventory").loaded().all::<Computer>()[..] else { panic!() };
+    assert_eq!((&computer.report, &computer.inventory), (&Some(record), &Some(imported().description)));
     let state = report().state();
     let change = ComplianceChange {
         machine: report().machine,
@@ -259,7 +259,7 @@ fn the_row_of_an_unchanged_report_is_small() {
     // What is not written again: the record of a laptop with two volumes, and its users.
     let mut laptop = report();
     laptop.volumes.push(VolumeReport { volume: "D:".parse().unwrap(), ..laptop.volumes[0].clone() });
-    let machine = MachineRecord::first_heard_of(laptop.machine.clone(), at);
+    let machine = Computer::first_heard_of(laptop.machine.clone(), at);
     let record = encode(&ComplianceRecord { report: laptop, at, since: at }).len();
     let spared = record + encode(&machine).len();
     println!("{bytes} bytes instead of {spared}");

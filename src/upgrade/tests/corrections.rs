@@ -163,8 +163,8 @@ fn audit_events_keep_decoding() {
 #[test]
 fn a_file_of_cut_off_keys_keeps_decoding() {
     let mut file = Unapplied { keyrings: vec![keyring()], keys: Vec::new() };
-    let record =
-        old_record(&[&typed(Action::Escrow(escrow())), &typed(Action::Salvage(vec![salvaged_key()]))]);
+    let salvage = Action::Salvage(vec![SalvagedKey { history: None, ..salvaged_key() }]);
+    let record = old_record(&[&typed(Action::Escrow(escrow())), &typed(salvage)]);
     OldEntry::of(position(), &record).unwrap().collect(&mut file);
     check("cut-off keys", &file);
 }

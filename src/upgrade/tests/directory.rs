@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use strongroom_domain::callers::source::Credential;
 use strongroom_domain::cluster::ClusterEvent;
+use strongroom_domain::computers;
 use strongroom_domain::dispatch::{Action, Command};
-use strongroom_domain::keys;
 use strongroom_domain::salvage::unapplied::Unapplied;
 use strongroom_domain::testing::{command, escrow, initialize};
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
@@ -65,7 +65,7 @@ async fn start(path: &Path) -> (DataDir, Storage, Option<CutOver>) {
 }
 
 fn keys(storage: &Storage) -> usize {
-    keys::keys_after(&storage.state_store.view().unwrap(), None, 9).unwrap().len()
+    computers::keys_after(&storage.state_store.view().unwrap(), None, 9).unwrap().len()
 }
 
 #[tokio::test(flavor = "multi_thread")]

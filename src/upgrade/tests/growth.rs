@@ -15,8 +15,8 @@ use strongroom_domain::computers::devices::agent_record::{
 use strongroom_domain::computers::devices::enrolled::Namesakes;
 use strongroom_domain::computers::devices::installations::{Installation, LockedKey};
 use strongroom_domain::computers::names::labels;
+use strongroom_domain::computers::need;
 use strongroom_domain::computers::reported::agent::{AgentReport, HardwareTest, SecureBootBinding};
-use strongroom_domain::computers::{Computer, need};
 use strongroom_domain::context::requests::Remembered;
 use strongroom_domain::denials::DenialEvent;
 use strongroom_domain::dispatch::{self, Action};
@@ -346,9 +346,7 @@ fn the_reports_and_recoveries_of_agents_keep_decoding() {
         recovered_at: at,
         group: Some("pilot".to_owned()),
     });
-    let mut written = Written(Vec::new());
-    AgentRecord {
-        machine: machine(),
+    let agent = AgentRecord {
         report: Some(own),
         changed_at: Some(at),
         audited_at: Some(at),
@@ -357,11 +355,12 @@ fn the_reports_and_recoveries_of_agents_keep_decoding() {
         refused_at: Some(at),
         doubt: Some(Doubt { device: DeviceId(Uuid::from_u128(7)), since: at, until: Some(at) }),
         other_reports: vec![OtherReport { device: DeviceId(Uuid::from_u128(7)), report, at }],
-    }
-    .put_into(&mut written, &[1]);
+    };
     let change: AuditEvent =
         AuditEvent::Compliance(ComplianceEvent::DriveChanged { machine: machine(), changed_at: at });
-    check("agents", &(action, event, change, written));
+    let (one, two, three, rows): (_, _, _, OldRows) = old::testing::decode_vector(&stored("agents").unwrap());
+    assert_eq!((action, event, change), (one, two, three));
+    assert_eq!(computer_with(rows).agent, Some(agent));
 }
 
 #[test]
@@ -381,13 +380,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_decoding() {
         name: "pc-0001".to_owned(),
         serial: Some("SERIAL-1".parse().unwrap()),
     };
-    // The second row of a computer is read with the first.
-    let mut old = RawRows::default();
-    old.set(38, &[1], &|bytes| bytes.extend(stored("row access").unwrap()));
-    for (table, key, value) in old::testing::decode_vector::<OldRows>(&stored("usage").unwrap()) {
-        old.set(table, &key, &|bytes| bytes.extend(&value));
-    }
-    let [computer] = &old.loaded().all::<Computer>()[..] else { panic!() };
+    let computer = computer_with(old::testing::decode_vector(&stored("usage").unwrap())).access;
     assert_eq!(computer.installations, [installation]);
     assert_eq!(computer.locked, [LockedKey { key_id: key_id(), volume, since: at }]);
     assert_eq!(computer.listed_serial, Some("SERIAL-2".parse().unwrap()));
@@ -527,6 +520,15 @@ impl From<OldRows> for Written {
         }
         Self(rows)
     }
+}
+
+/// The computer that is loaded from its golden rows and the further `rows`.
+fn computer_with(rows: OldRows) -> Computer {
+    let mut old = RawRows::default().with(5, &[1], "row machine").with(38, &[1], "row access");
+    for (table, key, value) in rows {
+        old.set(table, &key, &|bytes| bytes.extend(&value));
+    }
+    old.loaded().all().remove(0)
 }
 
 trait PutInto: KeyedRow {

@@ -14,9 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use strongroom_domain::computers::{Computer, MachineRecord};
-use strongroom_domain::keys;
-use strongroom_domain::keys::rotation::keys_of;
+use strongroom_domain::computers::{self, Access, Computer, all_keys_of, keys_of};
 use strongroom_domain::reveals::decide::reason_for;
 use strongroom_domain::salvage::LastEnding;
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord};
@@ -38,6 +36,12 @@ pub(super) struct RawRows(BTreeMap<(u8, Vec<u8>), Bytes>);
 impl RawRows {
     pub fn all<R: Row>(&self) -> Vec<R> {
         self.rows(&[], None, usize::MAX).unwrap()
+    }
+
+    /// These rows and a golden one.
+    pub fn with(mut self, table: u8, key: &[u8], name: &str) -> Self {
+        self.0.insert((table, key.to_vec()), super::stored(name).unwrap().into());
+        self
     }
 
     /// Today's rows for these old ones.
@@ -144,14 +148,19 @@ impl Case {
 /// The tables that say who uses a computer, and those with the past. What they mean is tested, and not their rows.
 fn is_about_users(table: u8) -> bool {
     use Table::*;
-    [Machine, Access, UserMachine, Visits, Decision, Upgrade, FormerFact, FormerPolicy, RevokedKeys]
+    [Computer, KeyApart, UserMachine, Visits, Decision, Upgrade, FormerFact, FormerPolicy, RevokedKeys]
         .map(|table| table as u8)
         .contains(&table)
 }
 
-/// The records of the computers, without their users.
-fn computers(rows: &RawRows) -> Vec<MachineRecord> {
-    let without_users = |machine| MachineRecord { users: Vec::new(), users_seen_at: Vec::new(), ..machine };
+/// The computers without their users, each with its keys wherever they are stored.
+fn computers(rows: &RawRows) -> Vec<Computer> {
+    let without_users = |computer: Computer| Computer {
+        access: Access::none(computer.id.clone()),
+        keys: all_keys_of(rows, &computer.id).unwrap(),
+        keys_apart: 0,
+        ..computer
+    };
     rows.all().into_iter().map(without_users).collect()
 }
 
@@ -196,8 +205,8 @@ fn converted_cases() -> impl Iterator<Item = (String, RawRows, Timestamp, Vec<St
 fn whoever_was_refused_a_key_is_still_refused() {
     let mut wrong = Vec::new();
     for (name, rows, at, gets) in converted_cases() {
-        for machine in rows.all::<MachineRecord>() {
-            let computer = Computer::read(&rows, &machine.id).unwrap();
+        for machine in rows.all::<Computer>() {
+            let computer = &machine.access;
             for key in keys_of(&rows, &machine.id).unwrap().into_iter().map(|stored| stored.key) {
                 let users =
                     computer.holders(&rows, &key, at).unwrap().into_iter().flat_map(|own| own.names());
@@ -216,10 +225,10 @@ fn whoever_got_a_key_still_gets_it_or_has_a_proposal_waiting() {
     for (name, rows, at, gets) in converted_cases() {
         for line in BTreeSet::from_iter(gets) {
             let [_, key, user] = Vec::from_iter(line.split(' '))[..] else { panic!("{line}") };
-            let key = keys::key(&rows, key.parse().unwrap()).unwrap().unwrap();
+            let key = computers::key(&rows, key.parse().unwrap()).unwrap().unwrap();
             let user: UserName = user.parse().unwrap();
             let (computer, account) =
-                (Computer::read(&rows, &key.machine).unwrap(), Account::named(&rows, &user).unwrap());
+                (Access::read(&rows, &key.machine).unwrap(), Account::named(&rows, &user).unwrap());
             let theirs = || {
                 computer
                     .assignments

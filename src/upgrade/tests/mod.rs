@@ -34,13 +34,12 @@ use strongroom_domain::backups::recover::RecoverCluster;
 use strongroom_domain::backups::{BackupEvent, BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
 use strongroom_domain::callers::source::RecordedSource;
 use strongroom_domain::cluster::members::{AdmitNode, Initialize, RemoveNode};
-use strongroom_domain::cluster::reseal::{Reseal, ResealedKey};
 use strongroom_domain::cluster::{ClusterEvent, ClusterRecord, DepartedNode, NodeRecord, ResealRecord};
 use strongroom_domain::compliance::upload::UploadOutcome;
 use strongroom_domain::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
 use strongroom_domain::computers::names::MachineName;
 use strongroom_domain::computers::reported::Merged;
-use strongroom_domain::computers::{ComputerEvent, MachineRecord, UserMachine};
+use strongroom_domain::computers::{Computer, ComputerEvent, UserMachine};
 use strongroom_domain::context::requests::{Remembered, RequestRow, RequestSlot};
 use strongroom_domain::denials::{DenialEvent, DenialTally};
 use strongroom_domain::dispatch::{Action, Command, Reply};
@@ -49,10 +48,11 @@ use strongroom_domain::escrow::{Escrow, Escrowed};
 use strongroom_domain::filing::KeyEvent;
 use strongroom_domain::filing::rotation::{ConfirmKey, KeyConfirmed};
 use strongroom_domain::imports::key_rows::EscrowAnswer;
-use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineKey, OlderKey};
+use strongroom_domain::keys::{KeyHistory, KeyRecord, KeyringRecord};
 use strongroom_domain::people::sessions::SessionGeneration;
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::policy::{PolicyEvent, PolicyRecord};
+use strongroom_domain::reseal::{Reseal, ResealedKey};
 use strongroom_domain::reveals::approval::UsedApproval;
 use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_domain::reveals::decide::RepeatLimit;
@@ -356,7 +356,6 @@ fn salvaged_key() -> SalvagedKey {
         position: position(),
     };
     let history = KeyHistory {
-        key_id,
         disclosed_at: Some(Timestamp(5)),
         retired_at: Some(Timestamp(6)),
         replaced_by: Some(key_id),

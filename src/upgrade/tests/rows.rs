@@ -1,10 +1,16 @@
 //! The rows of the first release.
 
+use strongroom_domain::computers::{archived_keys_of, key_of, recent_keys_of};
+use strongroom_domain::keys::StoredKey;
+use strongroom_domain::state::keyed::KeyedRow as _;
+
+use super::levels::RawRows;
 use super::*;
+use crate::load::ListedUsers;
 
 #[test]
 fn rows_of_every_table_keep_decoding() {
-    let Escrow { key_id, machine, volume, kind, sealed, sealed_package, fingerprint, user, .. } = escrow();
+    let Escrow { key_id, machine, user, .. } = escrow();
     let user = user.unwrap();
     let mut rows = CheckedRows::default();
     rows.check("row cluster", &cluster());
@@ -12,33 +18,12 @@ fn rows_of_every_table_keep_decoding() {
     rows.check("row heads", &Heads { last_stamp: Timestamp(8), audit, requests: 70_000 });
     rows.check("row keyring", &keyring());
     rows.check("row node", &node());
-    let record = MachineRecord {
-        id: machine.clone(),
-        users: vec![user.clone()],
-        users_seen_at: vec![Timestamp(2)],
-        first_seen: Timestamp(1),
-        rotation_owed_since: Some(Timestamp(3)),
-    };
-    rows.check("row machine", &record);
-    let key = KeyRecord {
-        id: key_id,
-        machine: machine.clone(),
-        volume: volume.clone(),
-        kind,
-        sealed,
-        sealed_package,
-        fingerprint,
-        state: KeyState::Disclosed,
-        escrowed_at: Timestamp(4),
-        escrowed_by: "spiffe://acme/agent/PC-0001".parse().unwrap(),
-        position: position(),
-    };
-    rows.check("row key", &key);
-    rows.check("row machine-key", &MachineKey { machine: machine.clone(), key_id, fingerprint });
     rows.check("row user-machine", &UserMachine { user: user.clone(), machine: machine.clone() });
     rows.check("row audit initialized", &audit_record(AuditEvent::Cluster(ClusterEvent::ClusterInitialized)));
-    // `remembered_replies_keep_decoding` has these rows.
-    rows.0.insert(format!("{:?}", RequestRow::TABLE));
+    // The test below and `remembered_replies_keep_decoding` have these rows.
+    rows.0.extend(
+        [Table::Computer, Table::Key, Table::KeyApart, Table::Request].map(|table| format!("{table:?}")),
+    );
     let slot = RequestSlot { slot: 16_383, request: RequestId(Uuid::from_u128(0x11)) };
     rows.check("row request-slot", &slot);
     rows.check("row departed-node", &DepartedNode { id: 2, at: Timestamp(7), journal_missing_since: None });
@@ -73,16 +58,7 @@ fn rows_of_every_table_keep_decoding() {
     rows.check("row approval", &approval);
     let used = UsedApproval { approval: RequestId(Uuid::from_u128(0x12)), audit_sequence: 13 };
     rows.check("row used-approval", &used);
-    let history = KeyHistory {
-        key_id,
-        disclosed_at: Some(Timestamp(5)),
-        retired_at: Some(Timestamp(6)),
-        replaced_by: Some(KeyId(Uuid::from_u128(0x23))),
-    };
-    rows.check("row key-history", &history);
-    rows.check("row key-origin", &KeyOrigin { key_id, made_at: Timestamp(7) });
-    let older = OlderKey { machine: approval.machine.clone(), number: 300, key_id, at: Timestamp(7) };
-    rows.check("row older-key", &older);
+
     let name = MachineName { host: "pc-0001".to_owned(), is_told: true, machine: approval.machine.clone() };
     rows.check("row machine-name", &name);
     rows.check("row session-generation", &SessionGeneration { person: "d01".to_owned(), current: 7 });
@@ -116,6 +92,43 @@ fn rows_of_every_table_keep_decoding() {
     rows.check("row review", &ReviewRecord { done_at: Timestamp(7) });
     let missing: Vec<_> = variants_of::<Table>().difference(&rows.0).cloned().collect();
     assert!(missing.is_empty(), "tables without a vector: {missing:?}");
+}
+
+#[test]
+fn the_rows_of_a_computer_and_of_its_key_are_joined() {
+    let Escrow { key_id, machine, volume, kind, sealed, sealed_package, fingerprint, user, .. } = escrow();
+    let key = KeyRecord {
+        id: key_id,
+        machine: machine.clone(),
+        volume,
+        kind,
+        sealed,
+        sealed_package,
+        fingerprint,
+        state: KeyState::Disclosed,
+        escrowed_at: Timestamp(4),
+        escrowed_by: "spiffe://acme/agent/PC-0001".parse().unwrap(),
+        position: position(),
+    };
+    let replaced_by = Some(KeyId(Uuid::from_u128(0x23)));
+    let history =
+        KeyHistory { disclosed_at: Some(Timestamp(5)), retired_at: Some(Timestamp(6)), replaced_by };
+    let key = StoredKey { key, history, made_at: Some(Timestamp(7)) };
+    let (name, id) = (machine.row_key(), key_id.row_key());
+    let old = RawRows::default().with(5, &name, "row machine").with(6, &id, "row key");
+    let old = old.with(18, &id, "row key-history").with(32, &id, "row key-origin");
+
+    let rows = old.clone().with(7, &[&name[..], &[0], &id].concat(), "row machine-key").loaded();
+    let first_seen = Computer::first_heard_of(machine.clone(), Timestamp(1));
+    let computer = Computer { keys_apart: 1, rotation_owed_since: Some(Timestamp(3)), ..first_seen };
+    assert_eq!(rows.all::<Computer>(), [computer]);
+    assert_eq!(recent_keys_of(&rows, &machine).unwrap(), std::slice::from_ref(&key));
+    let ListedUsers(users) = ListedUsers::read(&rows, &ListedUsers::row_key(&machine)).unwrap().unwrap();
+    assert_eq!(users, [(user.unwrap(), Timestamp(2))]);
+
+    let rows = old.with(31, &name, "row older-key").loaded();
+    assert_eq!(archived_keys_of(&rows, &machine, 9).unwrap(), std::slice::from_ref(&key));
+    assert_eq!((key_of(&rows, key_id).unwrap(), rows.all::<Computer>()[0].key_count()), (key, 0));
 }
 
 #[test]

@@ -3,20 +3,21 @@
 use serde::Serialize;
 use strongroom_domain::callers::source::Credential;
 use strongroom_domain::cluster::ClusterEvent;
-use strongroom_domain::cluster::reseal::{ResealedKey, sealed_digest};
-use strongroom_domain::computers;
+use strongroom_domain::computers::{self, Computer, add_key};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::escrow::Escrow;
 use strongroom_domain::keys::sealer::KeyPlace;
-use strongroom_domain::keys::{self, KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
+use strongroom_domain::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use strongroom_domain::policy::commands::SetPolicy;
+use strongroom_domain::reseal::{ResealedKey, sealed_digest};
 use strongroom_domain::reveals::many::RevealMany;
 use strongroom_domain::reveals::tallies::RevealTally;
 use strongroom_domain::reveals::{Reveal, RevealEvent};
-use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::features::{self, FeatureLevel};
-use strongroom_domain::testing::{apply, command, escrow, identity, initialize, machine, reveal};
+use strongroom_domain::testing::{
+    all_keys, apply, archived_keys, command, escrow, identity, initialize, machine, reveal, use_up_archive,
+};
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{DeviceId, LogPosition, MachineId, RequestId, Role};
 use strongroom_values::key_state::KeyState;
@@ -76,7 +77,7 @@ impl Tail {
     }
 
     fn key(&self, number: u128) -> Option<KeyRecord> {
-        keys::key(&self.rows, escrow(number).key_id).unwrap()
+        computers::key(&self.rows, escrow(number).key_id).unwrap()
     }
 
     fn state_of(&self, number: u128) -> Option<KeyState> {
@@ -174,7 +175,7 @@ fn a_key_that_todays_rules_take_for_that_of_another_computer_is_stored_as_disput
         (key.state, key.machine, key.sealed),
         (KeyState::Disputed, other_name.machine, other_name.sealed)
     );
-    assert_eq!((tail.rows.all::<KeyRecord>().len(), tail.state_of(1)), (2, Some(KeyState::Active)));
+    assert_eq!((all_keys(&tail.rows).len(), tail.state_of(1)), (2, Some(KeyState::Active)));
 }
 
 #[test]
@@ -183,30 +184,26 @@ fn a_key_of_a_full_computer_is_stored_as_disputed() {
     let key = tail.key(1).unwrap();
     for number in 2..=KEYS_PER_MACHINE_MAX as u128 {
         let key_id = escrow(number).key_id;
-        tail.rows.put(&KeyRecord { id: key_id, ..key.clone() });
-        tail.rows.put(&MachineKey { machine: machine(), key_id, fingerprint: key.fingerprint });
+        add_key(&mut tail.rows, KeyRecord { id: key_id, ..key.clone() }.into(), false).unwrap();
     }
-    // No more keys may be archived on this day.
-    for number in [1, 4_096] {
-        tail.rows.put(&OlderKey { machine: machine(), number, key_id: key.id, at: key.escrowed_at });
-    }
+    use_up_archive(&mut tail.rows, key.escrowed_at);
     tail.run(Role::Importer, Action::Escrow(escrow(9_999)));
     assert_eq!(
-        (tail.state_of(9_999), tail.rows.all::<MachineKey>().len()),
+        (tail.state_of(9_999), tail.rows.all::<Computer>()[0].key_count()),
         (Some(KeyState::Disputed), KEYS_PER_MACHINE_MAX)
     );
-    assert!(tail.rows.all::<OlderKey>().iter().any(|row| row.key_id == escrow(9_999).key_id));
+    assert_eq!(archived_keys(&tail.rows), [escrow(9_999).key_id]);
 }
 
 #[test]
 fn a_key_that_no_release_would_accept_is_not_stored_and_replaces_none() {
     let mut tail = Tail::new();
-    let before = tail.rows.all::<KeyRecord>();
+    let before = all_keys(&tail.rows);
     tail.run(Role::Auditor, Action::Escrow(escrow(2)));
     let sealed = Sealed { key_version: 7, ..escrow(3).sealed };
     tail.run(Role::Importer, Action::Escrow(Escrow { sealed, ..escrow(3) }));
     tail.run(Role::Importer, Action::Escrow(Escrow { fingerprint: Fingerprint([9; 32]), ..escrow(1) }));
-    assert_eq!(tail.rows.all::<KeyRecord>(), before);
+    assert_eq!(all_keys(&tail.rows), before);
 }
 
 #[test]

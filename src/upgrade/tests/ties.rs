@@ -6,11 +6,11 @@ use strongroom_domain::callers::reason::{EndCause, Reason};
 use strongroom_domain::callers::source::Credential;
 use strongroom_domain::compliance::ReportRules;
 use strongroom_domain::compliance::rules::FormerPolicy;
-use strongroom_domain::computers::{self, Computer};
+use strongroom_domain::computers::{self, Access};
 use strongroom_domain::dispatch::{Action, Command};
 use strongroom_domain::escrow::Escrow;
 use strongroom_domain::imports::key_rows;
-use strongroom_domain::keys::{self, sealer};
+use strongroom_domain::keys::sealer;
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
@@ -115,7 +115,7 @@ impl Old {
 
     /// The answer for the key of the first computer.
     fn reason(&self, user: &str) -> Reason {
-        let key = keys::key(&self.rows, escrow_of(0).key_id).unwrap().unwrap();
+        let key = computers::key(&self.rows, escrow_of(0).key_id).unwrap().unwrap();
         reason_for(&self.rows, &key, &name(user), self.noon(10)).unwrap()
     }
 }
@@ -125,7 +125,7 @@ fn three_days_make_a_tie_and_two_a_proposal_whose_days_count_on() {
     let mut old = Old::with_computers(1).signed_in(0, ADA, &[1, 2, 5]).signed_in(0, BEN, &[3, 4]);
     assert_eq!(old.upgraded_on(6), Converted { ties: 1, proposals: 1 });
     assert_eq!([ADA, BEN].map(|user| old.reason(user)), [Reason::SignedIn, Reason::Proposed]);
-    assert_eq!(Computer::read(&old.rows, &machine()).unwrap().assignments[1].days.len(), 2);
+    assert_eq!(Access::read(&old.rows, &machine()).unwrap().assignments[1].days.len(), 2);
 }
 
 #[test]

@@ -10,27 +10,29 @@ use strongroom_domain::cluster::{ClusterRecord, DepartedNode, NodeRecord, Reseal
 use strongroom_domain::compliance::CompliancePolicyRecord;
 use strongroom_domain::compliance::exemptions::ExemptionTally;
 use strongroom_domain::computers::exemption::Exemption;
-use strongroom_domain::computers::inventory::InventoryRecord;
-use strongroom_domain::computers::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
-use strongroom_domain::computers::{self, MachineRecord, UserMachine};
+use strongroom_domain::computers::keys::stored::KeyApart;
+use strongroom_domain::computers::reported::{ComplianceChange, HistoryIndex, LastContact};
+use strongroom_domain::computers::{Computer, UserMachine};
 use strongroom_domain::context::requests::RequestSlot;
 use strongroom_domain::denials::DenialTally;
 use strongroom_domain::dispatch::{Action, Answer, Command};
-use strongroom_domain::keys::{KeyHistory, KeyRecord, KeyringRecord, MachineKey};
+use strongroom_domain::escrow::Escrow;
+use strongroom_domain::keys::{KeyIndex, KeyringRecord};
+use strongroom_domain::people;
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::reveals::approval::UsedApproval;
 use strongroom_domain::reveals::journal::{JournalEntry, ReconciledEntry};
 use strongroom_domain::reveals::tallies::RevealTally;
 use strongroom_domain::salvage::unapplied::Unapplied;
-use strongroom_domain::state::Row;
 use strongroom_domain::state::features::FeatureLevelRecord;
+use strongroom_domain::state::{Row, Table};
+use strongroom_domain::testing::{self, TestReplica};
 use strongroom_domain::trail::AuditRecord;
-use strongroom_domain::{people, testing};
 use strongroom_node::raft::leader::Forwarded;
 use strongroom_store::applied::Applied;
 use strongroom_store::block::{self, Block, LAST_BOUND, Packer};
 use strongroom_store::format::{self, Payload, VALUE_MAX_BYTES, record};
-use strongroom_upgrade::OldEntry;
+use strongroom_upgrade::{OldEntry, keys_in_row};
 use strongroom_values::ids::{LogPosition, Role};
 
 use crate::{Bound, fuzz};
@@ -90,15 +92,12 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         DepartedNode,
         FeatureLevelRecord,
         PolicyRecord,
-        MachineRecord,
-        computers::Computer,
+        Computer,
         people::Person,
         UserMachine,
         LastContact,
-        InventoryRecord,
-        KeyRecord,
-        MachineKey,
-        KeyHistory,
+        KeyIndex,
+        KeyApart,
         Approval,
         UsedApproval,
         ReconciledEntry,
@@ -108,16 +107,26 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         RevealTally,
         DenialTally,
         ExemptionTally,
-        ComplianceRecord,
         ComplianceChange,
         HistoryIndex,
         Exemption,
         CompliancePolicyRecord,
     );
     let old = golden(&["row "]);
-    let today = Vec::from_iter(old.iter().flat_map(|bytes| check(bytes)).flatten());
-    fuzz("old rows", 1_000, VALUE, old, |bytes| drop(check(bytes)));
-    fuzz("rows", 1_000, VALUE, today, |bytes| drop(check(bytes)));
+    let mut today = Vec::from_iter(old.iter().flat_map(|bytes| check(bytes)).flatten());
+    // Computers and their keys are loaded from several old rows.
+    let mut replica = TestReplica::new();
+    let with_package = Escrow { sealed_package: Some(testing::escrow(2).sealed), ..testing::escrow(2) };
+    for escrow in [testing::escrow(1), with_package] {
+        replica.apply(Role::Importer, Action::Escrow(escrow));
+    }
+    today.extend(replica.state.encoded().map(|(.., value)| value.to_vec()));
+    let check = |bytes: &[u8]| {
+        drop(check(bytes));
+        drop([Table::Computer, Table::Key, Table::KeyApart].map(|table| keys_in_row(table as u8, bytes)));
+    };
+    fuzz("old rows", 1_000, VALUE, old, check);
+    fuzz("rows", 1_000, VALUE, today, check);
 }
 
 #[test]
@@ -194,7 +203,7 @@ fn a_false_length_causes_no_large_allocation() {
                 drop(format::decode::<Vec<u64>>(bytes));
                 drop(format::decode::<Vec<Vec<String>>>(bytes));
                 drop(strongroom_upgrade::decode_row::<KeyringRecord>(bytes));
-                drop(strongroom_upgrade::decode_row::<MachineRecord>(bytes));
+                drop(strongroom_upgrade::decode_row::<Computer>(bytes));
                 drop(Block::unpack(&bytes[1..]));
             };
             crate::bounded(VALUE, &bytes, check).unwrap();

@@ -8,8 +8,9 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{AsyncRuntime as _, ReadPolicy};
+use strongroom_domain::computers;
 use strongroom_domain::dispatch::Command;
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_node::raft::Committed;
 use strongroom_node::raft::consensus::APPLY_TIMEOUT;
 use strongroom_node::raft::leader::{PROPOSE_TIMEOUT, READ_TIMEOUT};
@@ -87,7 +88,7 @@ impl World {
     pub fn local_read(self: &Arc<Self>, at: NodeId, key: KeyId) -> Option<Seen> {
         let storage = self.life_of(at)?.storage().ok()?;
         let view = storage.state_store.view().expect("it is open");
-        let key = keys::key(&view, key).expect("read");
+        let key = computers::key(&view, key).expect("read");
         Some(Seen { index: view.position().map_or(0, |position| position.index), key })
     }
 

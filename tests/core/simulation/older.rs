@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime as _;
-use strongroom_domain::keys;
+use strongroom_domain::computers;
 use strongroom_domain::state::Rows;
 use strongroom_replication::disk_loss::recovering::VotingState;
 use strongroom_store::digest::Digest;
@@ -210,7 +210,7 @@ fn keys_on(world: &World, host: &Host, entries: Entries) -> BTreeSet<Fingerprint
 }
 
 fn keys_in(rows: &dyn Rows) -> BTreeSet<Fingerprint> {
-    let keys = keys::keys_after(rows, None, usize::MAX).expect("read");
+    let keys = computers::keys_after(rows, None, usize::MAX).expect("read");
     keys.iter().map(|key| key.fingerprint).collect()
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_domain::computers;
 use strongroom_domain::escrow::Escrowed;
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reveals::decide::REPEAT_MAX_MS;
 use strongroom_domain::reveals::{RevealEvent, Revealed};
 use strongroom_domain::state::Rows;
@@ -104,7 +105,7 @@ impl Oracle {
     /// What is missing, at a replica that has applied `index`, of what it should have by then.
     pub fn missing_at(&self, rows: &dyn Rows, index: u64) -> Option<String> {
         for (id, told) in self.kept.iter().filter(|(_, told)| told.position.index <= index) {
-            let found = keys::key(rows, *id).expect("read");
+            let found = computers::key(rows, *id).expect("read");
             if !self.is_as_told(*id, found.as_ref()) {
                 return Some(format!("acknowledged was {told:?}, and it has {found:?}"));
             }

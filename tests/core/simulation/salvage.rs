@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime as _;
-use strongroom_domain::cluster;
 use strongroom_domain::dispatch::{Action, Reply};
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::salvage::keys::{SalvageOutcome, SalvagedKey, missing};
+use strongroom_domain::{cluster, computers};
 use strongroom_replication::disk_loss::recovering::VotingState;
 use strongroom_store::replaced::Replaced;
 use strongroom_values::limits::SALVAGED_PER_ENTRY_MAX;
@@ -84,5 +84,5 @@ impl Life {
 /// It does not open.
 pub fn keys_of(state: &Replaced) -> io::Result<Vec<KeyRecord>> {
     let view = state.view()?;
-    Ok(keys::keys_after(&view, None, usize::MAX).expect("read"))
+    Ok(computers::keys_after(&view, None, usize::MAX).expect("read"))
 }

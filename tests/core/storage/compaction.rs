@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::state::RowsExt as _;
+use strongroom_domain::computers;
 use strongroom_replication::storage::StorageOptions;
 use strongroom_store::compaction::CompactionLimits;
 use strongroom_store::state_store::StateStoreOptions;
@@ -45,7 +44,7 @@ async fn compaction_loses_nothing_under_writes_snapshots_and_readers() {
         let view = node.storage.state_store.view().unwrap();
         wait_until(|| current(dir.path()) > number).await;
         for escrowed in 0..20 * round + 10 {
-            let key = view.row::<KeyRecord>(&sample::key_id(escrowed).row_key()).unwrap();
+            let key = computers::key(&view, sample::key_id(escrowed)).unwrap();
             assert!(key.is_some(), "key {escrowed} in round {round}");
         }
         drop(view);

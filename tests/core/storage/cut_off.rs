@@ -2,9 +2,10 @@
 
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use strongroom_domain::cluster;
+use strongroom_domain::computers::{self, change_key};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::Action;
-use strongroom_domain::keys::{self, KeyringRecord};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::state::StateExt as _;
 use strongroom_node::disk::cut_off::{CutOff, FILES_MAX};
 use strongroom_node::disk::remains::Remains;
@@ -43,7 +44,7 @@ async fn entries_are_truncated_only_after_their_keys_are_saved() {
         append(&node, 1, number).await;
     }
     let remains = Remains::read(crash_copy(dir.path()).path()).unwrap();
-    assert_eq!(keys::keys_after(&remains.state, None, 9).unwrap().len(), 6, "committed or not");
+    assert_eq!(computers::keys_after(&remains.state, None, 9).unwrap().len(), 6, "committed or not");
 
     let (last, end) = (LogPosition { term: 1, index: node.next }, node.storage.log.state().unwrap().last);
     std::fs::write(dir.path().join("cut-off"), "no folder").unwrap();
@@ -64,7 +65,7 @@ async fn an_ending_that_is_cut_off_is_saved_unless_it_would_be_refused() {
     let mut node = Node::begin(dir.path(), small()).await;
     node.escrow(0, 1).await;
     let last = node.storage.log.state().unwrap().last.unwrap();
-    let key = keys::key(&node.storage.state_store.view().unwrap(), sample::key_id(0)).unwrap().unwrap();
+    let key = computers::key(&node.storage.state_store.view().unwrap(), sample::key_id(0)).unwrap().unwrap();
     let correct = |correction| Action::Correct(correction);
     let (machine, reason) = (key.machine, String::new());
     let entries = [
@@ -138,7 +139,7 @@ async fn a_damaged_log_file_hides_no_entry_of_the_others() {
             .unwrap();
         let remains = Remains::read(copy.path()).unwrap();
         assert!(remains.lacks_entries && remains.may_hide_keys && remains.unread[0].contains(".wal"));
-        assert!(keys::key(&remains.state, sample::key_id(0)).unwrap().is_some());
+        assert!(computers::key(&remains.state, sample::key_id(0)).unwrap().is_some());
         let behind = remains.unapplied.keys.iter().find(|offered| offered.key.id == sample::key_id(89));
         assert_eq!(behind.unwrap().key.state, KeyState::Disputed);
     }
@@ -151,10 +152,11 @@ async fn rows_behind_a_gap_replace_no_key_and_no_keyring() {
     let mut node = Node::begin(dir.path(), small()).await;
     node.escrow(0, 90).await;
     let view = node.storage.state_store.view().unwrap();
-    let (key, keyring) = (keys::key(&view, sample::key_id(0)).unwrap(), cluster::keyring(&view).unwrap());
+    let (key, keyring) =
+        (computers::key(&view, sample::key_id(0)).unwrap(), cluster::keyring(&view).unwrap());
     let (mut resealed, mut rows) = (key.clone().unwrap(), Transaction::over(view));
     resealed.sealed.key_version = 2;
-    rows.put(&resealed);
+    change_key(&mut rows, resealed.id, |stored| stored.key = resealed.clone()).unwrap();
     rows.put(&KeyringRecord { generation: 3, current_key_version: 2, age_file: vec![2] });
     let entry = (LogPosition { term: 1, index: node.next }, Payload::Decision(rows.into_decision()).encode());
     node.storage.log.append(vec![entry], drop).await.unwrap();
@@ -166,7 +168,7 @@ async fn rows_behind_a_gap_replace_no_key_and_no_keyring() {
     chunks.sort();
     std::fs::remove_file(&chunks[1]).unwrap();
     let remains = Remains::read(copy.path()).unwrap();
-    assert_eq!(keys::key(&remains.state, sample::key_id(0)).unwrap(), key);
+    assert_eq!(computers::key(&remains.state, sample::key_id(0)).unwrap(), key);
     assert_eq!(cluster::keyring(&remains.state).unwrap(), keyring);
-    assert_eq!(keys::key(&remains.beyond_gaps.unwrap(), sample::key_id(0)).unwrap(), Some(resealed));
+    assert_eq!(computers::key(&remains.beyond_gaps.unwrap(), sample::key_id(0)).unwrap(), Some(resealed));
 }

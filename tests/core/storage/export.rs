@@ -3,10 +3,10 @@
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::reported::{MachineReport, history};
 use strongroom_domain::dispatch::Action;
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::KeyIndex;
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_node::disk::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
@@ -35,7 +35,7 @@ fn manual() -> StorageOptions {
 
 /// Counts rows, and waits at the first of them until it is told to go on.
 struct Gate {
-    keys: Vec<KeyRecord>,
+    keys: Vec<KeyIndex>,
     others: usize,
     begun: Option<Sender<()>>,
     go_on: Receiver<()>,
@@ -195,7 +195,7 @@ struct Writing {
 impl RowSink for Writing {
     fn take(&mut self, table: u8, _: &[u8], value: &[u8]) -> Result<(), StoreError> {
         if table == Table::Key as u8 {
-            self.keys.push(format::record::decode::<KeyRecord>(value).unwrap().id);
+            self.keys.push(format::record::decode::<KeyIndex>(value).unwrap().id);
         }
         // Before, between and after the rows there are.
         let number = self.next * 37 % 1_000;
@@ -266,7 +266,7 @@ async fn the_spool_has_everything_about_a_machine_except_secrets() {
     let limits = SpoolLimits { sort_memory_bytes: 4_096, ..SpoolLimits::default() };
     let spools = Spools::open(folder.path(), limits).unwrap();
     let view = state_store.view().unwrap();
-    let machines: Vec<MachineRecord> = view.rows(&[], None, usize::MAX).unwrap();
+    let machines: Vec<Computer> = view.rows(&[], None, usize::MAX).unwrap();
     let kept: Vec<Bundle> = machines.into_iter().map(|known| Bundle::read(&view, known).unwrap()).collect();
     assert_eq!(kept[0].changes.len(), 3);
     // The database is not written past a view.

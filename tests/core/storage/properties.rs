@@ -1,9 +1,8 @@
 //! Property tests with random sequences of operations on the store.
 
 use proptest::prelude::*;
-use strongroom_domain::computers::UserMachine;
+use strongroom_domain::computers::{Computer, UserMachine};
 use strongroom_domain::dispatch::Command;
-use strongroom_domain::keys::MachineKey;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::{self, RowsExt as _};
 use strongroom_replication::storage::StorageOptions;
@@ -107,12 +106,12 @@ async fn run(steps: Vec<Step>, generation_max_bytes: usize) {
 /// Checks lookups by prefix, page by page, across memtable and database.
 fn pages_are_those_of_memory(node: &Node, expected: &Memory) {
     let view = node.storage.state_store.view().unwrap();
-    for machine in 0..100 {
-        let prefix = MachineKey::prefix(&format!("PC-{machine:04}").parse().unwrap());
+    for tens in 0..10 {
+        let prefix = format!("PC-00{tens}").into_bytes();
         let mut after: Option<Vec<u8>> = None;
         loop {
-            let page: Vec<MachineKey> = view.rows(&prefix, after.as_deref(), 2).unwrap();
-            assert_eq!(page, expected.rows::<MachineKey>(&prefix, after.as_deref(), 2).unwrap());
+            let page: Vec<Computer> = view.rows(&prefix, after.as_deref(), 2).unwrap();
+            assert_eq!(page, expected.rows::<Computer>(&prefix, after.as_deref(), 2).unwrap());
             match page.last() {
                 Some(last) => after = Some(state::Row::key(last)),
                 None => break,

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-use strongroom_domain::computers::UserMachine;
-use strongroom_domain::keys;
+use strongroom_domain::computers::{self, UserMachine};
 use strongroom_domain::state::RowsExt as _;
 use strongroom_replication::storage::state_machine::snapshot_of;
 use strongroom_replication::storage::{ErasureStep, StorageOptions};
@@ -82,10 +81,10 @@ async fn installing_replaces_the_state_and_merges_nothing() {
     install(&other, received).await.unwrap();
     assert_same(&other.storage, &leader.expected);
     let view = other.storage.state_store.view().unwrap();
-    assert_eq!(keys::key(&view, sample::key_id(9_030)).unwrap(), None);
+    assert_eq!(computers::key(&view, sample::key_id(9_030)).unwrap(), None);
     assert_eq!(view.position(), file.position());
     // Who was reading meanwhile reads the old state to the end.
-    assert!(keys::key(&old, sample::key_id(9_010)).unwrap().is_some());
+    assert!(computers::key(&old, sample::key_id(9_010)).unwrap().is_some());
 }
 
 /// openraft's store on sled, as it was, merged a snapshot into what there was: a row that the leader had deleted

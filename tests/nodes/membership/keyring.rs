@@ -38,7 +38,7 @@ impl Disk {
     }
 
     fn record(&self, key: KeyId) -> Option<KeyRecord> {
-        keys::key(&self.storage.state_store.view().expect("a view"), key).expect("read")
+        computers::key(&self.storage.state_store.view().expect("a view"), key).expect("read")
     }
 
     async fn close(self) -> NodeKey {

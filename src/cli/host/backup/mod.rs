@@ -91,7 +91,7 @@ impl BackupReport {
 
     pub(super) fn of(contents: &BackupContents) -> Self {
         let [keys, machines, compliance_reports, audit_records] =
-            [Table::Key, Table::Machine, Table::Compliance, Table::Audit]
+            [Table::Key, Table::Computer, Table::HistoryIndex, Table::Audit]
                 .map(|table| contents.rows.count(table as u8));
         let offline_recipients = contents.recipients.clone();
         let counts =

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::computers::need;
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::computers::{self, need};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::search;
 use strongroom_domain::search::find::{FoundKey, FoundKeys, Query};
 use strongroom_node::backup::{Backup, BackupContents};
@@ -169,7 +169,7 @@ impl Keys {
         };
         let mut after = None;
         loop {
-            let page = keys::keys_after(rows, after, PAGE_KEYS).map_err(NodeError::from)?;
+            let page = computers::keys_after(rows, after, PAGE_KEYS).map_err(NodeError::from)?;
             let Some(last) = page.last() else { return Ok(()) };
             after = Some(last.id);
             page.iter().try_for_each(&mut *visit)?;

@@ -13,7 +13,6 @@ use crate::computers::{self, basics};
 use crate::context::{ApplyError, Context};
 use crate::keys::KeyRecord;
 use crate::state::StateError;
-use crate::state::keyed::KeyedRow as _;
 
 /// Stores a compliance report. `agent_report`, which describes the agent's own work, is stored only if `report` is the
 /// computer's newest.
@@ -28,14 +27,11 @@ pub(crate) fn report(
         let id = basics::resolve_and_note(context, &report.machine, domain_by(context.by(), &report.domain))?;
         let device = context.source.device();
         // Only the sender of the main report counts. A stranger using the name could otherwise hide or fake a change.
-        let access = computers::access(context.state, &id)?;
-        if access
-            .as_ref()
-            .is_some_and(|access| access.reporter.is_none_or(|(reporter, _)| reporter != device))
-        {
+        let access = &computers::required(context.state, &id)?.access;
+        if access.reporter.is_none_or(|(reporter, _)| reporter != device) {
             return Ok(outcomes);
         }
-        let is_authoritative = access.is_none_or(|access| access.is_authoritative(device));
+        let is_authoritative = access.is_authoritative(device);
         let now = context.at;
         edit_and_audit(context, &id, |record| {
             let agent_report = AgentReport {
@@ -96,9 +92,9 @@ pub(crate) fn join(
     into: &MachineId,
     is_newer: bool,
 ) -> Result<(), StateError> {
-    let (from_record, now) = (AgentRecord::read(context.state, &from.row_key())?, context.at);
+    let (from_record, now) = (computers::required(context.state, from)?.agent.clone(), context.at);
     AgentRecord::edit(context, into, |record| {
-        from_record.iter().for_each(|from_record| record.absorb(from_record));
+        from_record.iter().for_each(|from_record| record.absorb(into, from_record));
         let doubts = (from_record.as_ref().and_then(|from_record| from_record.doubt), record.doubt);
         let (newer, older) = if is_newer { doubts } else { (doubts.1, doubts.0) };
         // The older record's history is kept, so its period of doubt is kept too, and ends now at the latest.
@@ -107,13 +103,6 @@ pub(crate) fn join(
             record.report = from_record.and_then(|from_record| from_record.report);
         }
     })
-}
-
-pub(crate) fn delete(context: &mut Context<'_>, id: &MachineId) -> Result<(), StateError> {
-    if AgentRecord::read(context.state, &id.row_key())?.is_some() {
-        AgentRecord::delete(context.state, &id.row_key());
-    }
-    Ok(())
 }
 
 /// Applies `change` to a computer's agent record, and audits the drive change or unusual recovery that it returns.

@@ -29,10 +29,10 @@ use crate::computers::reported::{
     ComplianceChange, ComplianceHistory, ComplianceRecord, HistoryIndex, LastContact, LastReport,
     MachineReport, Merged, ReportMerger,
 };
-use crate::computers::{self, MachineRecord, basics, life, need};
+use crate::computers::{self, basics, life, need};
 use crate::context::{ApplyError, Context, check_count};
 use crate::filing::rotation;
-use crate::state::{RowsExt as _, StateError, StateExt as _};
+use crate::state::{StateError, StateExt as _};
 
 /// The maximum number of uploads in one command.
 pub const COMPLIANCE_BATCH_MAX: usize = 256;
@@ -104,8 +104,9 @@ fn receive(
     is_of_agent: bool,
 ) -> Result<Vec<UploadOutcome>, StateError> {
     reports.iter_mut().for_each(|report| report.machine.clone_from(machine));
+    basics::add_if_new(context, machine, context.at)?;
     note_agents_domain(context, machine, domain)?;
-    let mut edit = AccessEdit::of(context, machine, computers::machine(context.state, machine)?.as_ref())?;
+    let mut edit = AccessEdit::of(context, machine)?;
     if let Some(since) = edit.access.life.retirement().map(|retirement| retirement.since)
         // An importer may send the last report of a scrapped laptop every night.
         && (context.by().role == Role::Agent || reports.iter().any(|report| report.at > since))
@@ -202,27 +203,24 @@ fn store(
     reports: Vec<MachineReport>,
     mut edit: Option<AccessEdit>,
 ) -> Result<Vec<UploadOutcome>, StateError> {
-    let machine = computers::machine(context.state, id)?;
-    let MergedReports { outcomes, last } = merge(context, (id, machine.as_ref()), reports, edit.as_mut())?;
-    let machine =
-        machine.map(|record| rotation::retire_by_report(context, record, edit.as_ref())).transpose()?;
-    let outcomes = outcomes.into_iter().map(|merged| accepted_outcome(merged, machine.as_ref())).collect();
+    let MergedReports { outcomes, last } = merge(context, id, reports, edit.as_mut())?;
+    rotation::retire_by_report(context, id, edit.as_ref())?;
+    let outcomes =
+        outcomes.into_iter().map(|merged| accepted(context, id, merged)).collect::<Result<_, _>>()?;
     // Processing a stored report again does not count as a check-in.
     let repeated =
         edit.as_ref().filter(|edit| edit.is_repeated).map(|_| computers::last_contact(context.state, id));
     match repeated.transpose()?.flatten() {
         Some(contact) => context.state.put(&LastContact { said: last, ..contact }),
-        None => basics::note_contact(context, machine, id, last)?,
+        None => basics::note_contact(context, id, last),
     }
     edit.map(|edit| edit.finish(context)).transpose()?;
     Ok(outcomes)
 }
 
-fn accepted_outcome(merged: Merged, machine: Option<&MachineRecord>) -> UploadOutcome {
-    UploadOutcome::Taken {
-        merged,
-        rotation_owed_since: machine.and_then(|machine| machine.rotation_owed_since),
-    }
+fn accepted(context: &Context<'_>, id: &MachineId, merged: Merged) -> Result<UploadOutcome, StateError> {
+    let rotation_owed_since = computers::required(context.state, id)?.rotation_owed_since;
+    Ok(UploadOutcome::Taken { merged, rotation_owed_since })
 }
 
 /// The result of [`merge`].
@@ -235,7 +233,7 @@ struct MergedReports {
 /// Merges reports into a computer's stored report and history, and records their users in `edit`.
 fn merge(
     context: &mut Context<'_>,
-    (id, machine): (&MachineId, Option<&MachineRecord>),
+    id: &MachineId,
     reports: Vec<MachineReport>,
     mut edit: Option<&mut AccessEdit>,
 ) -> Result<MergedReports, StateError> {
@@ -254,8 +252,8 @@ fn merge(
     let writes = history.map(ComplianceHistory::into_writes);
     for (report, newest_at) in &to_note {
         match (&mut edit, newest_at) {
-            (Some(edit), Some(at)) => edit.reported(context, machine, (report, *at))?,
-            (Some(edit), None) => edit.note_late_report(context, machine, report)?,
+            (Some(edit), Some(at)) => edit.reported(context, (report, *at))?,
+            (Some(edit), None) => edit.note_late_report(context, report)?,
             (None, _) => {}
         }
     }
@@ -263,8 +261,9 @@ fn merge(
         if let Some(was_own) = was_own_agent.filter(|was_own| *was_own != record.report.is_from_own_agent()) {
             past::note(context.state, id, Fact::OwnAgent(was_own), record.at)?;
         }
-        context.state.put(&record);
-        basics::note_reported_name(context, id, &name_before, &record.report.name)?;
+        let name = record.report.name.clone();
+        computers::change(context.state, id, |computer| computer.report = Some(record))?;
+        basics::note_reported_name(context, id, &name_before, &name)?;
     }
     if let Some(writes) = writes {
         write_history(context, id, writes);
@@ -284,8 +283,7 @@ fn confirm(context: &mut Context<'_>, contact: &Contact) -> Result<UploadOutcome
     if merged == Merged::Changed {
         return Ok(changed);
     }
-    let machine = computers::machine(context.state, &contact.machine)?;
-    let mut edit = AccessEdit::of(context, &contact.machine, machine.as_ref())?;
+    let mut edit = AccessEdit::of(context, &contact.machine)?;
     // Only the device that sent the stored report may confirm it.
     if !edit.is_reporter() {
         return Ok(changed);
@@ -295,16 +293,14 @@ fn confirm(context: &mut Context<'_>, contact: &Contact) -> Result<UploadOutcome
     }
     // Refresh the report's users only every 12 hours.
     if is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at) {
-        let stored: ComplianceRecord = context.state.required(&contact.machine.row_key())?;
-        edit.reported(context, machine.as_ref(), (&stored.report, last.at))?;
+        let stored = ComplianceRecord::required(context.state, &contact.machine)?;
+        edit.reported(context, (&stored.report, last.at))?;
     }
     settle_confirmations(context, &contact.machine, &mut last)?;
-    let machine =
-        machine.map(|record| rotation::retire_by_report(context, record, Some(&edit))).transpose()?;
-    let outcome = accepted_outcome(merged, machine.as_ref());
-    basics::note_contact(context, machine, &contact.machine, Some(last))?;
+    rotation::retire_by_report(context, &contact.machine, Some(&edit))?;
+    basics::note_contact(context, &contact.machine, Some(last));
     edit.finish(context)?;
-    Ok(outcome)
+    accepted(context, &contact.machine, merged)
 }
 
 /// Once more than [`CONFIRMATIONS_MAX`] confirmations have accumulated in `last`, moves them into their run in the
@@ -356,16 +352,15 @@ pub(crate) fn join(context: &mut Context<'_>, from: &MachineId, into: &MachineId
     delete(context, from)
 }
 
-/// Deletes a computer's reports, history, past, last check-in and agent record.
+/// Deletes a computer's history, past and last check-in.
 pub(crate) fn delete(context: &mut Context<'_>, id: &MachineId) -> Result<(), StateError> {
     for change in computers::compliance_changes(context.state, id)? {
         context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, change.moment()));
     }
     context.state.delete::<HistoryIndex>(&id.row_key());
-    context.state.delete::<ComplianceRecord>(&id.row_key());
+
     context.state.delete::<LastContact>(&id.row_key());
-    past::delete(context.state, id)?;
-    agents::delete(context, id)
+    past::delete(context.state, id)
 }
 
 /// Writes the changed rows of a history.

@@ -4,17 +4,16 @@
 //! The computer's main report, which has the history, is the newest one from an authoritative device. So a stranger who
 //! enrols under the name can make the status worse, but never better.
 
-use strongroom_values::ids::{DeviceId, Timestamp};
+use strongroom_values::ids::{DeviceId, MachineId, Timestamp};
 
 use super::{UploadOutcome, store};
+use crate::computers;
 use crate::computers::devices::agent_record::{AgentRecord, OtherReport};
 use crate::computers::edit::AccessEdit;
 use crate::computers::reported::record::credible_time;
 use crate::computers::reported::{MachineReport, Merged};
-use crate::computers::{self, MachineRecord};
 use crate::context::Context;
-use crate::state::keyed::KeyedRow as _;
-use crate::state::{RowsExt as _, StateError};
+use crate::state::StateError;
 
 /// Whether the caller may not replace the computer's main report: the caller is not authoritative, and either it was
 /// rejected or the main report comes from an authoritative sender.
@@ -36,15 +35,12 @@ pub(super) fn store_beside(
     mut edit: AccessEdit,
     reports: Vec<MachineReport>,
 ) -> Result<Vec<UploadOutcome>, StateError> {
-    let machine: MachineRecord = context.state.required(&edit.access.machine.row_key())?;
     let (mut outcomes, mut newest) = (Vec::new(), None);
     for report in reports {
         let at = credible_time(report.at, context.stamp);
-        edit.note_drives_and_users(context, &machine, (&report, at))?;
-        outcomes.push(super::accepted_outcome(
-            Merged::Newest { state_changed: false, clock_ahead: report.at > at },
-            Some(&machine),
-        ));
+        edit.note_drives_and_users(context, (&report, at))?;
+        let merged = Merged::Newest { state_changed: false, clock_ahead: report.at > at };
+        outcomes.push(super::accepted(context, &edit.access.machine, merged)?);
         newest = newest.filter(|(_, newest_at)| *newest_at > at).or(Some((report, at)));
     }
     if let Some((device, (report, at))) = edit.device.zip(newest) {
@@ -86,21 +82,19 @@ fn store_other_report(
 /// Processes the last report of `device` again as an authoritative one, after an officer has accepted the device.
 pub(crate) fn reconsider(
     context: &mut Context<'_>,
-    machine: &MachineRecord,
+    id: &MachineId,
     device: DeviceId,
 ) -> Result<(), StateError> {
-    let mut edit = AccessEdit::without_caller(context, machine)?;
+    let mut edit = AccessEdit::without_caller(context, id)?;
     edit.device = Some(device);
-    let others = AgentRecord::read(context.state, &machine.id.row_key())?.map(|record| record.other_reports);
+    let others = computers::required(context.state, id)?.agent.clone().map(|record| record.other_reports);
     let last_report = match others.into_iter().flatten().find(|other| other.device == device) {
         Some(other) => Some(other.report),
-        None if edit.is_reporter() => {
-            computers::compliance(context.state, &machine.id)?.map(|stored| stored.report)
-        }
+        None if edit.is_reporter() => computers::compliance(context.state, id)?.map(|stored| stored.report),
         None => None,
     };
     let Some(report) = last_report else { return Ok(()) };
     make_way(context, &edit)?;
     edit.is_repeated = true;
-    store(context, &machine.id, vec![report], Some(edit)).map(drop)
+    store(context, id, vec![report], Some(edit)).map(drop)
 }

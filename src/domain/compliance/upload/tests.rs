@@ -15,9 +15,9 @@ use crate::computers::reported::history::{
     HISTORY_MAX_BYTES, HISTORY_MAX_DAYS, OPEN_RUNS_MAX, OPEN_RUNS_MAX_BYTES,
 };
 use crate::computers::reported::{
-    self, ComplianceChange, ComplianceRecord, HistoryIndex, MachineReport, StateAt, VolumeReport,
+    self, ComplianceChange, HistoryIndex, MachineReport, StateAt, VolumeReport,
 };
-use crate::computers::{self, MachineRecord};
+use crate::computers::{self, Computer};
 use crate::dispatch::{Action, Command, Reply};
 use crate::state::memory::Memory;
 use crate::state::{self, Encode, Row, Rows, State, Table, record};
@@ -185,7 +185,7 @@ fn the_worst_batch_about_one_machine_reads_each_run_once() {
     let mut metered = with_a_full_history();
     let full: usize = metered.state.all::<ComplianceChange>().unwrap().iter().map(bytes).sum();
     let runs = metered.state.count(Table::ComplianceChange);
-    let record = metered.state.all::<ComplianceRecord>().unwrap().iter().map(bytes).sum::<usize>();
+    let record = metered.state.all::<Computer>().unwrap().iter().map(bytes).sum::<usize>();
     let reports =
         (0..COMPLIANCE_BATCH_MAX as u64).map(|number| report("PC-0001", 50_500 + number * 250, number));
     let cost = metered.report(200_000, reports.collect());
@@ -269,7 +269,7 @@ fn an_unchanged_report_writes_one_small_row() {
         // The last contact, and the stamp.
         assert_eq!(cost.written, 2);
         assert!(cost.written_bytes < 256, "{} bytes", cost.written_bytes);
-        let machine: MachineRecord = metered.state.all().unwrap().remove(0);
+        let machine: Computer = metered.state.all().unwrap().remove(0);
         assert!(cost.read <= OF_EVERY_COMMAND + 2, "{} rows", cost.read);
         assert_eq!((row.at, machine.first_seen), (Timestamp(at * 1_000), Timestamp(1_000)));
     }

@@ -5,14 +5,12 @@ use strongroom_rows::StateError;
 use strongroom_values::ids::{DeviceId, KeyId, MachineId, Timestamp};
 use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
-use crate::computers::past;
+use crate::computers::access::Access;
 use crate::computers::reported::MachineReport;
 use crate::computers::reported::agent::AgentReport;
-use crate::computers::row::Computer;
+use crate::computers::{self, lookup, past};
 use crate::context::Context;
 use crate::keys::KeyRecord;
-use crate::state::Table;
-use crate::state::keyed::KeyedRow;
 
 /// A recovery is unusual this long after a change or another recovery. The finding then lasts as long.
 const UNUSUAL_FOR_MS: u64 = 7 * DAY_MS;
@@ -24,12 +22,9 @@ const LOCK_OUT_PAUSE_MS: u64 = 4 * HOUR_MS;
 /// Changes that follow an audited one within this time get no record, so that a device cannot fill the trail.
 const AUDIT_PAUSE_MS: u64 = HOUR_MS / 6;
 
-/// One row for each machine that has sent an [`AgentReport`], was recovered, or has several devices. All its times are the cluster's.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+/// A computer has one if it has sent an [`AgentReport`], was recovered, or has several devices. All its times are the cluster's.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentRecord {
-    /// The machine.
-    pub machine: MachineId,
     /// What came with the newest report of the machine.
     pub report: Option<AgentReport>,
     /// When the agent last changed how a drive is protected or unlocked.
@@ -110,14 +105,6 @@ pub(crate) struct Noted {
     pub unusual: Option<RecoveryCause>,
 }
 
-impl KeyedRow for AgentRecord {
-    const TABLE: Table = Table::Agent;
-
-    fn machine(&self) -> Option<&MachineId> {
-        Some(&self.machine)
-    }
-}
-
 impl AgentRecord {
     /// Changes the record of the computer `id`, and keeps what reports of the past need of it.
     pub(crate) fn edit<T>(
@@ -125,28 +112,14 @@ impl AgentRecord {
         id: &MachineId,
         change: impl FnOnce(&mut Self) -> T,
     ) -> Result<T, StateError> {
-        let stored = Self::read(context.state, &id.row_key())?.unwrap_or_else(|| Self::none(id.clone()));
+        let stored = lookup::required(context.state, id)?.agent.clone().unwrap_or_default();
         let mut record = stored.clone();
         let result = change(&mut record);
         if record != stored {
-            past::note_agent(context.state, (&stored, &record), context.at)?;
-            record.put(context.state, &id.row_key());
+            past::note_agent(context.state, id, (&stored, &record), context.at)?;
+            computers::change(context.state, id, |computer| computer.agent = Some(record))?;
         }
         Ok(result)
-    }
-
-    pub(crate) fn none(machine: MachineId) -> Self {
-        Self {
-            machine,
-            report: None,
-            changed_at: None,
-            audited_at: None,
-            recovery: None,
-            unusual_at: None,
-            refused_at: None,
-            other_reports: Vec::new(),
-            doubt: None,
-        }
     }
 
     /// The beginning and the end of the last finding `unusual-recovery`.
@@ -186,15 +159,15 @@ impl AgentRecord {
         self.judge(before.map(|before| before.last_at))
     }
 
-    /// Takes the later of each time from `other`, which is a record of the same computer.
-    pub(crate) fn absorb(&mut self, other: &Self) {
+    /// Takes the later of each time from `other`, which is another record of the computer `id`.
+    pub(crate) fn absorb(&mut self, id: &MachineId, other: &Self) {
         self.changed_at = self.changed_at.max(other.changed_at);
         self.audited_at = self.audited_at.max(other.audited_at);
         self.unusual_at = self.unusual_at.max(other.unusual_at);
         self.refused_at = self.refused_at.max(other.refused_at);
         for theirs in &other.other_reports {
             self.other_reports.retain(|own| own.device != theirs.device);
-            let report = MachineReport { machine: self.machine.clone(), ..theirs.report.clone() };
+            let report = MachineReport { machine: id.clone(), ..theirs.report.clone() };
             self.other_reports.push(OtherReport { report, ..*theirs });
         }
         self.recovery = self.recovery.into_iter().chain(other.recovery).max_by_key(|own| own.last_at);
@@ -224,7 +197,7 @@ impl AgentRecord {
 
 /// Updates the other reports after the computer's record has changed: drops those of devices that are no longer in use,
 /// and that of the device which sent the main report. Also records whether that device is authoritative.
-pub(crate) fn follow_access(context: &mut Context<'_>, access: &Computer) -> Result<(), StateError> {
+pub(crate) fn follow_access(context: &mut Context<'_>, access: &Access) -> Result<(), StateError> {
     let reporter = access.reporter.and_then(|(device, _)| device);
     if access.devices.is_empty() {
         return Ok(());
@@ -239,7 +212,7 @@ pub(crate) fn follow_access(context: &mut Context<'_>, access: &Computer) -> Res
 }
 
 /// Starts, continues or ends the period in which the main report comes from a device that is not authoritative.
-fn next_doubt(doubt: Option<Doubt>, access: &Computer, now: Timestamp) -> Option<Doubt> {
+fn next_doubt(doubt: Option<Doubt>, access: &Access, now: Timestamp) -> Option<Doubt> {
     // If the doubted device has become authoritative, it was the real computer all along.
     let doubt = doubt.filter(|doubt| !access.is_authoritative(Some(doubt.device)));
     let open = doubt.filter(|doubt| doubt.until.is_none());

@@ -10,10 +10,9 @@ use super::enrolled::{DeviceRecord, EnrolmentScope, Namesakes};
 use super::installations::{Installation, host_of};
 use super::{DEVICES_MAX, KnownDevice, TrustLevel, remember_key};
 use crate::callers::reason::EndCause;
+use crate::computers::access::Access;
 use crate::computers::reported::contact::is_contact_due;
-use crate::computers::row::Computer;
-use crate::keys::is_in_use;
-use crate::keys::rotation::MachineKeyState;
+use crate::keys::{StoredKey, is_in_use};
 use crate::state::features::FeatureLevelRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -22,7 +21,7 @@ use crate::state::{Rows, RowsExt as _, StateError};
 /// one.
 const FORGOTTEN_DAYS: u64 = 90;
 
-impl Computer {
+impl Access {
     /// Makes the device `id` the most recent caller. Returns `false` if the device is not known.
     pub(crate) fn note_caller(&mut self, id: DeviceId, now: Timestamp) -> bool {
         let was_last = self.devices.last().is_some_and(|last| last.id == id);
@@ -46,7 +45,7 @@ impl Computer {
         &mut self,
         rows: &dyn Rows,
         (id, identity): (DeviceId, &Identity),
-        keys: &[MachineKeyState],
+        keys: &[StoredKey],
         now: Timestamp,
     ) -> Result<(), StateError> {
         let (mut new, is_first) = self.first_call(rows, (id, identity), keys, now)?;
@@ -141,7 +140,7 @@ impl Computer {
         &self,
         rows: &dyn Rows,
         (id, identity): (DeviceId, &Identity),
-        keys: &[MachineKeyState],
+        keys: &[StoredKey],
         now: Timestamp,
     ) -> Result<(KnownDevice, bool), StateError> {
         let enrolled = DeviceRecord::of(rows, identity, id)?;
@@ -213,7 +212,7 @@ fn keys_stored_before_proofs(
     rows: &dyn Rows,
     identity: &Identity,
     enrolled: Option<&DeviceRecord>,
-    keys: &[MachineKeyState],
+    keys: &[StoredKey],
 ) -> Result<Vec<KeyId>, StateError> {
     let escrowed = || keys.iter().map(|stored| &stored.key).filter(|key| key.escrowed_by == *identity);
     let mut proved = Vec::new();

@@ -10,13 +10,11 @@ use super::TrustLevel;
 use super::enrolled::DeviceRecord;
 use super::installations::LockedKey;
 use super::system_volume::{SystemVolume, system_volume_of};
-use crate::computers::MachineRecord;
+use crate::computers::access::Access;
 use crate::computers::reported::{MachineReport, VolumeReport};
-use crate::computers::row::Computer;
-use crate::keys::lookup::made_at;
-use crate::keys::rotation::{MachineKeyState, keys_of};
+use crate::computers::{key_of, keys_of};
 use crate::keys::sources::KeySources;
-use crate::keys::{KeyRecord, is_data_drive, is_in_use};
+use crate::keys::{KeyRecord, StoredKey, is_data_drive, is_in_use};
 use crate::state::{Rows, StateError};
 
 /// Keys that the real computer no longer has. The caller retires them, so that they need no rotation.
@@ -42,22 +40,22 @@ pub(crate) fn volume_of<'r>(report: &'r MachineReport, key: &KeyRecord) -> Optio
     report.volumes.iter().find(|volume| volume.lists(key.id)).or_else(|| report.volumes.iter().find(is_named))
 }
 
-impl Computer {
+impl Access {
     /// Compares the drives in the `report` of `device` with the escrowed keys. `at` is the time of the report. Returns
     /// the keys to retire, if any.
     pub(crate) fn note_drives(
         &mut self,
         rows: &dyn Rows,
-        (machine, device): (&MachineRecord, Option<DeviceId>),
+        device: Option<DeviceId>,
         (report, at): (&MachineReport, Timestamp),
         now: Timestamp,
     ) -> Result<Option<ObsoleteKeys>, StateError> {
         let needs_keys = device.is_some() || !self.locked.is_empty() || report.volumes.iter().any(is_locked);
-        let keys = if needs_keys { keys_of(rows, &machine.id)? } else { Vec::new() };
+        let keys = if needs_keys { keys_of(rows, &self.machine)? } else { Vec::new() };
         let Some(id) = device else {
             self.note_locks(device, report, &keys, now);
             // A manually issued certificate may survive a reinstallation, so only the keys can show that one happened.
-            self.check_volume(rows, machine, (report, at), now)?;
+            self.check_volume(rows, (report, at), now)?;
             return Ok(None);
         };
         if self.is_rejected(device) {
@@ -84,7 +82,7 @@ impl Computer {
             match volume_of(report, key) {
                 Some(volume) if is_proved && !is_locked(volume) => self.reopen(key.id),
                 // The key must be older than the report, or the device may have escrowed it after making the report.
-                None if made_at(rows, key)? < at && self.has_left(device, report, key, &salvaged) => {
+                None if key_of(rows, key.id)?.age() < at && self.has_left(device, report, key, &salvaged) => {
                     self.close(key.id, now);
                     to_retire
                         .extend((!is_proved || self.sent_after_reveal(device, key.id)).then_some(key.id));
@@ -113,7 +111,7 @@ impl Computer {
         rows: &dyn Rows,
         id: DeviceId,
         report: &MachineReport,
-        keys: &[MachineKeyState],
+        keys: &[StoredKey],
     ) -> Result<(), StateError> {
         let device = Some(id);
         for key in keys.iter().map(|stored| &stored.key) {
@@ -133,7 +131,7 @@ impl Computer {
             // A stranger may have escrowed a made-up secret under this ID. If the stranger's device became this one's
             // predecessor, its users would get the drive's next keys.
             if others.iter().all(|other| self.is_vouched_for(Some(*other))) {
-                self.take_over(id, &others, volume.kind == VolumeKind::Os, made_at(rows, key)?);
+                self.take_over(id, &others, volume.kind == VolumeKind::Os, key_of(rows, key.id)?.age());
             }
         }
         Ok(())
@@ -144,7 +142,7 @@ impl Computer {
         &mut self,
         device: Option<DeviceId>,
         report: &MachineReport,
-        keys: &[MachineKeyState],
+        keys: &[StoredKey],
         now: Timestamp,
     ) {
         let mut locked = Vec::new();
@@ -168,7 +166,7 @@ impl Computer {
         &self,
         rows: &dyn Rows,
         id: DeviceId,
-        keys: &[MachineKeyState],
+        keys: &[StoredKey],
     ) -> Result<Vec<KeyId>, StateError> {
         let mut salvaged = Vec::new();
         let Some(device) = self.device(id) else { return Ok(salvaged) };
@@ -183,7 +181,7 @@ impl Computer {
 
     /// Whether the device `id` can become the sole device: no other device is in use, every key in use is its own, and
     /// it has sent no secret that had been revealed.
-    fn is_only_claimant(&self, id: DeviceId, keys: &[MachineKeyState], salvaged: &[KeyId]) -> bool {
+    fn is_only_claimant(&self, id: DeviceId, keys: &[StoredKey], salvaged: &[KeyId]) -> bool {
         let mut in_use = keys.iter().map(|stored| &stored.key).filter(|key| is_in_use(key));
         let learnt = self.installation(Some(id)).map_or(&[][..], |installation| &installation.learnt);
         !self.has_other_device(id)

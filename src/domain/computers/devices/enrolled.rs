@@ -19,9 +19,9 @@ use strongroom_values::certificates::PublicKeyHash;
 use strongroom_values::ids::{DeviceId, EnrolmentKeyId, Identity, MachineId, Timestamp};
 use strongroom_values::typed::lower;
 
+use crate::computers::access::Access;
 use crate::computers::lookup;
 use crate::computers::names::{CALLED_MAX, resolve};
-use crate::computers::row::Computer;
 use crate::state::keyed::KeyedRow;
 use crate::state::rows::row;
 use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _, Table};
@@ -116,7 +116,7 @@ impl EnrolmentKeyRecord {
 }
 
 impl DeviceRecord {
-    /// The device's id in [`Computer::devices`](crate::computers::Computer::devices).
+    /// The device's id in [`Access::devices`](crate::computers::Access::devices).
     pub fn id(&self) -> DeviceId {
         DeviceId::of(&self.public_key)
     }
@@ -165,7 +165,7 @@ impl DeviceRecord {
     pub fn with_others_in_use(self, rows: &dyn Rows) -> Result<Vec<Self>, StateError> {
         let mut devices = Namesakes::of(rows, &self.machine)?.earlier;
         if !devices.is_empty() {
-            let computer = Computer::read(rows, &resolve(rows, &self.machine, "")?.id())?;
+            let computer = Access::read(rows, &resolve(rows, &self.machine, "")?.id())?;
             let heard_at = |device: &Self| Some(computer.installation(Some(device.id()))?.heard_at);
             devices.retain(|device| heard_at(device) > Some(self.enrolled_at));
         }

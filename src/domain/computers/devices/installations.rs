@@ -12,10 +12,10 @@ use strongroom_values::ids::{DeviceId, KeyId, MachineId, Timestamp, VolumeId};
 use strongroom_values::typed::lower;
 
 use super::{DEVICES_MAX, KnownDevice, TrustLevel};
-use crate::computers::row::Computer;
+use crate::computers::access::Access;
 use crate::keys::KeyRecord;
 
-impl Computer {
+impl Access {
     /// Whether an agent other than `id` may still be this computer.
     pub(crate) fn has_other_device(&self, id: DeviceId) -> bool {
         let mut others = self.devices.iter().filter(|other| other.id != id && !other.is_fleet());

@@ -7,13 +7,12 @@ use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
 use strongroom_values::key_state::KeyState;
 
 use super::{KnownDevice, TrustLevel, remember_key};
-use crate::computers::row::Computer;
-use crate::keys::lookup::made_at;
-use crate::keys::rotation::{self, MachineKeyState};
-use crate::keys::{KeyRecord, is_data_drive};
+use crate::computers::access::Access;
+use crate::computers::{key_of, recent_keys_of};
+use crate::keys::{KeyRecord, StoredKey, is_data_drive};
 use crate::state::{Rows, StateError};
 
-impl Computer {
+impl Access {
     /// Records that `device` has escrowed a new key.
     pub(crate) fn note_new_key(
         &mut self,
@@ -36,7 +35,7 @@ impl Computer {
 
     /// Whether an authoritative agent has escrowed a current key of the computer.
     fn has_agent(&self, rows: &dyn Rows) -> Result<bool, StateError> {
-        let keys = rotation::recent_keys_of(rows, &self.machine)?;
+        let keys = recent_keys_of(rows, &self.machine)?;
         let mut current = self.current_keys(&keys).map(|stored| &stored.key);
         Ok(current.any(|key| key.escrowed_by.role == Role::Agent && !self.withheld.contains(&key.id)))
     }
@@ -49,7 +48,7 @@ impl Computer {
         rows: &dyn Rows,
         (device, volume): (Option<DeviceId>, &VolumeId),
         key: &KeyRecord,
-        keys: &[MachineKeyState],
+        keys: &[StoredKey],
     ) -> Result<(), StateError> {
         let copies = Vec::from_iter(keys.iter().filter(|stored| stored.key.fingerprint == key.fingerprint));
         let others = Vec::from_iter(
@@ -80,7 +79,7 @@ impl Computer {
             }
             if !is_revealed || self.is_authoritative(device) || is_data_drive(&key.volume) {
                 let is_system = is_evidence && !is_data_drive(volume);
-                self.take_over(id, &others, is_system, made_at(rows, key)?);
+                self.take_over(id, &others, is_system, key_of(rows, key.id)?.age());
             }
             if is_revealed {
                 return Ok(());
@@ -160,7 +159,7 @@ impl Computer {
         rows: &dyn Rows,
         device: Option<DeviceId>,
         key: &KeyRecord,
-        keys: &[MachineKeyState],
+        keys: &[StoredKey],
     ) -> Result<bool, StateError> {
         let is_trusted = self.is_trusted(device);
         let mut copies = keys.iter().filter(|stored| stored.key.fingerprint == key.fingerprint);
@@ -168,12 +167,12 @@ impl Computer {
         // knows a secret that they made up.
         let mut is_evidence = self.current_keys(keys).any(|stored| stored.key.fingerprint == key.fingerprint)
             && (is_trusted || copies.all(|copy| !self.withheld.contains(&copy.key.id)));
-        let made = made_at(rows, key)?;
+        let made = key_of(rows, key.id)?.age();
         // Nor is the key evidence if its volume has a newer key that the device has not proved.
         for other in self.current_keys(keys).filter(|other| other.key.volume.is_same(&key.volume)) {
             let is_proved = self.has_proved(device, other.key.id) || other.key.fingerprint == key.fingerprint;
             let is_rival = !is_trusted && !is_proved && !self.withheld.contains(&other.key.id);
-            is_evidence &= !is_rival || made_at(rows, &other.key)? <= made;
+            is_evidence &= !is_rival || other.age() <= made;
         }
         Ok(is_evidence)
     }

@@ -3,12 +3,12 @@
 
 use super::Sender;
 use super::enrolled::DeviceRecord;
-use crate::computers::row::Computer;
+use crate::computers::access::Access;
 use crate::state::{Rows, StateError};
 
 impl Sender {
     /// The sender for `computer` as it is about to be stored.
-    pub(crate) fn of(rows: &dyn Rows, computer: &Computer) -> Result<Self, StateError> {
+    pub(crate) fn of(rows: &dyn Rows, computer: &Access) -> Result<Self, StateError> {
         let known = computer.sender;
         let id = match computer.reporter {
             Some((Some(id), _)) => id,

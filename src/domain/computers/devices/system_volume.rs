@@ -5,15 +5,13 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, Role, Timestamp, VolumeId};
 use strongroom_values::words::VolumeKind;
 
-use crate::computers::MachineRecord;
+use crate::computers::access::Access;
 use crate::computers::reported::{MachineReport, VolumeReport};
-use crate::computers::row::Computer;
-use crate::keys::lookup::made_at;
-use crate::keys::rotation::keys_of;
+use crate::computers::{key_of, keys_of};
 use crate::keys::{KeyRecord, is_in_use};
 use crate::state::{Rows, StateError};
 
-impl Computer {
+impl Access {
     /// Makes the next report compare the system volume with the escrowed keys, even if it repeats the last report.
     pub(crate) fn request_volume_check(&mut self) {
         if let Some(system) = &mut self.system_volume {
@@ -28,7 +26,7 @@ impl Computer {
     pub(crate) fn check_volume(
         &mut self,
         rows: &dyn Rows,
-        machine: &MachineRecord,
+
         (report, at): (&MachineReport, Timestamp),
         now: Timestamp,
     ) -> Result<(), StateError> {
@@ -43,7 +41,7 @@ impl Computer {
             return Ok(());
         }
 
-        let (before, keys) = (self.system_volume.take(), keys_of(rows, &machine.id)?);
+        let (before, keys) = (self.system_volume.take(), keys_of(rows, &self.machine)?);
         let is_on_system = |key: &KeyRecord| {
             // No device lists a key under an ID that the cluster derived.
             let cannot_be_listed = system.recovery_keys.is_none() || key.id.is_derived();
@@ -63,7 +61,7 @@ impl Computer {
                 || (key.volume.is_of_directory() && !key.id.is_derived() && lists_all);
             // A key that is newer than the report may be missing only because the device escrowed it afterwards.
             let is_older = was_on_system
-                || made_at(rows, key)? < at
+                || key_of(rows, key.id)?.age() < at
                 || (key.escrowed_by.role == Role::Importer && !present.is_empty())
                 || present.iter().any(|newer| newer.position > key.position);
             let is_elsewhere = report

@@ -10,11 +10,10 @@
 use strongroom_values::ids::{DeviceId, KeyId, Role};
 
 use super::{KnownDevice, TrustLevel};
-use crate::computers::row::Computer;
-use crate::keys::KeyRecord;
-use crate::keys::rotation::MachineKeyState;
+use crate::computers::access::Access;
+use crate::keys::{KeyRecord, StoredKey};
 
-impl Computer {
+impl Access {
     /// The device with this id.
     pub fn device(&self, id: DeviceId) -> Option<&KnownDevice> {
         self.devices.iter().find(|device| device.id == id)
@@ -77,7 +76,7 @@ impl Computer {
 
     /// The current keys that the most recent device has not proved, unless an officer has accepted that device.
     /// Rejected devices are skipped. Each such key is a finding.
-    pub fn unproved_keys<'a>(&'a self, keys: &'a [MachineKeyState]) -> Vec<&'a KeyRecord> {
+    pub fn unproved_keys<'a>(&'a self, keys: &'a [StoredKey]) -> Vec<&'a KeyRecord> {
         let last = self.devices.iter().rfind(|device| device.standing != TrustLevel::Rejected);
         let Some(device) = last.filter(|device| device.standing != TrustLevel::Accepted) else {
             return Vec::new();

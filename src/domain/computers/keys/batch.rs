@@ -3,22 +3,20 @@
 //! A computer may have a thousand keys, and an import or an undo names hundreds at once. Such a command only notes
 //! which computers need that work, and does the work at the end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use strongroom_values::ids::{KeyId, MachineId};
 
 use super::owed;
-use crate::computers::MachineRecord;
-use crate::computers::edit::AccessEdit;
+use crate::computers::Access;
+use crate::computers::edit::edit;
 use crate::context::Context;
-use crate::state::{RowsExt as _, StateError, StateExt as _};
+use crate::state::StateError;
 use crate::ties::drives::DriveKey;
 
 /// What a command remembers from one key to the next. None of it is stored.
 #[derive(Default)]
 pub(crate) struct BatchNotes {
-    /// The free slots of computers with many keys: see [`reserve_slot`](crate::filing::capacity::reserve_slot).
-    pub free_slots: BTreeMap<MachineId, usize>,
     /// The computers whose keys have changed. `None` in a command that postpones nothing.
     postponed: Option<BTreeSet<MachineId>>,
     /// The last answer of [`drive_keys`].
@@ -82,13 +80,6 @@ pub(crate) fn drive_keys(
 }
 
 fn recompute(context: &mut Context<'_>, id: &MachineId) -> Result<(), StateError> {
-    let machine: MachineRecord = context.state.required(&id.row_key())?;
-    let mut edit = AccessEdit::without_caller(context, &machine)?;
-
-    let rotation_owed_since = owed::rotation_due_since(context, &machine)?;
-    if rotation_owed_since != machine.rotation_owed_since {
-        context.state.put(&MachineRecord { rotation_owed_since, ..machine });
-    }
-    edit.access.request_volume_check();
-    edit.finish(context)
+    owed::update(context.state, id)?;
+    edit(context, id, Access::request_volume_check)
 }

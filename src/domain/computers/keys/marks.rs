@@ -1,20 +1,21 @@
 //! What a computer records about each of its keys: whether the key is proved, withheld, confirmed, shared, closed or
-//! reused. [`Computer`] explains these marks. They follow a key that gets a new ID or moves to another computer.
+//! reused. [`Access`] explains these marks. They follow a key that gets a new ID or moves to another computer.
 
 use std::collections::BTreeSet;
 
 use strongroom_values::ids::{DeviceId, KeyId, RequestId, Role, Timestamp};
 
 use crate::callers::reason::EndCause;
+use crate::computers::access::Access;
 use crate::computers::devices::{WITHHELD_MAX, remember_key};
-use crate::computers::row::Computer;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::computers::recent_keys_of;
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::state::{Rows, StateError};
 
 /// Most replaced keys that are remembered as being in use again. The oldest is forgotten first.
 const USED_AGAIN_MAX: usize = 64;
 
-impl Computer {
+impl Access {
     /// Reopens `key`, because an authoritative device still has it.
     pub(crate) fn reopen(&mut self, key: KeyId) {
         self.closed_keys.retain(|closed| *closed != key);
@@ -31,9 +32,8 @@ impl Computer {
     /// archived.
     pub(crate) fn bound_closed_keys(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         if self.closed_keys.len() > KEYS_PER_MACHINE_MAX {
-            let index: Vec<MachineKey> =
-                rows.rows(&MachineKey::prefix(&self.machine), None, KEYS_PER_MACHINE_MAX)?;
-            let mut listed: BTreeSet<KeyId> = index.iter().map(|row| row.key_id).collect();
+            let mut listed =
+                BTreeSet::from_iter(recent_keys_of(rows, &self.machine)?.iter().map(|stored| stored.key.id));
             self.closed_keys.retain(|closed| listed.remove(closed));
         }
         Ok(())

@@ -1,10 +1,12 @@
 //! Which keys of a computer are current, which devices have sent them, and who may confirm, retire or overrule one.
 
 pub(crate) mod batch;
+mod drives;
 pub mod in_use;
 mod marks;
 pub mod owed;
 pub(crate) mod shared;
+pub mod stored;
 
 use std::collections::BTreeSet;
 
@@ -12,11 +14,10 @@ use strongroom_values::ids::{DeviceId, KeyId, Role, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::tally::DAY_MS;
 
-use super::Computer;
+use super::Access;
 use super::devices::TrustLevel;
 use super::devices::installations::Installation;
-use crate::keys::rotation::MachineKeyState;
-use crate::keys::{KeyRecord, is_in_use};
+use crate::keys::{KeyRecord, StoredKey, is_in_use};
 
 /// If two replaced keys are both in use within this many days, they are on clones of one disk. A single one may be on a
 /// restored image.
@@ -33,7 +34,7 @@ pub(crate) enum Doubt {
     Locked,
 }
 
-impl Computer {
+impl Access {
     /// Why neither an import nor an assignment by name may tie `key`.
     pub(crate) fn doubt_about(&self, key: KeyId) -> Option<Doubt> {
         if self.is_withheld_without_sender(key) {
@@ -93,7 +94,7 @@ impl Computer {
     /// An accepted or verified device wins. But if the newest of the computer's `keys` was imported with a wrong
     /// secret, no device can become verified. So it is enough to have proved any imported key that is active, and
     /// therefore was never revealed.
-    pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
+    pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[StoredKey]) -> bool {
         let has_certificate =
             self.installation(device).is_some_and(|installation| installation.has_certificate);
         self.is_trusted(device)
@@ -102,7 +103,7 @@ impl Computer {
     }
 
     /// Those of `keys` that should open a volume of the computer now.
-    pub fn current_keys<'k>(&self, keys: &'k [MachineKeyState]) -> impl Iterator<Item = &'k MachineKeyState> {
+    pub fn current_keys<'k>(&self, keys: &'k [StoredKey]) -> impl Iterator<Item = &'k StoredKey> {
         let closed = BTreeSet::from_iter(self.closed_keys.iter().copied());
         keys.iter().filter(move |state| is_in_use(&state.key) && !closed.contains(&state.key.id))
     }
@@ -120,7 +121,7 @@ impl Computer {
     }
 
     /// Whether `device` has sent an imported secret that was never revealed.
-    fn has_proved_import(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
+    fn has_proved_import(&self, device: Option<DeviceId>, keys: &[StoredKey]) -> bool {
         let is_proof = |key: &KeyRecord| {
             key.escrowed_by.role == Role::Importer
                 && key.state == KeyState::Active

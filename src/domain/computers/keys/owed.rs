@@ -1,20 +1,18 @@
 //! Which keys of a computer its device must replace, because a person has seen them.
 
 use strongroom_rows::StateError;
-use strongroom_values::ids::{KeyId, Timestamp};
+use strongroom_values::ids::{KeyId, MachineId, Timestamp};
 use strongroom_values::key_state::KeyState;
 
-use crate::computers::MachineRecord;
-use crate::context::Context;
-use crate::keys::KeyRecord;
-use crate::keys::rotation::{MachineKeyState, keys_of};
-use crate::state::Rows;
+use crate::computers::{self, Computer, keys_of};
+use crate::keys::{KeyRecord, StoredKey};
+use crate::state::{Rows, State};
 
-impl MachineKeyState {
+impl StoredKey {
     /// Since when the device must replace this key: a person saw it, and no other key was confirmed since.
     /// `machine` has the time for keys that were revealed before the cluster recorded it with the key.
-    pub fn owes_since(&self, machine: &MachineRecord) -> Option<Timestamp> {
-        let Self { key, history } = self;
+    pub fn owes_since(&self, machine: &Computer) -> Option<Timestamp> {
+        let Self { key, history, .. } = self;
         if history.replaced_by.is_some() || key.state.is_disputed_or_withdrawn() {
             return None;
         }
@@ -36,7 +34,7 @@ pub struct RotationStatus {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn status(rows: &dyn Rows, machine: &MachineRecord) -> Result<RotationStatus, StateError> {
+pub fn status(rows: &dyn Rows, machine: &Computer) -> Result<RotationStatus, StateError> {
     status_with(rows, machine, &[])
 }
 
@@ -46,7 +44,7 @@ pub fn status(rows: &dyn Rows, machine: &MachineRecord) -> Result<RotationStatus
 /// [`StateError`] if the storage fails.
 pub fn status_with(
     rows: &dyn Rows,
-    machine: &MachineRecord,
+    machine: &Computer,
     named: &[KeyId],
 ) -> Result<RotationStatus, StateError> {
     let keys = keys_of(rows, &machine.id)?.into_iter().filter_map(|known| {
@@ -57,14 +55,11 @@ pub fn status_with(
     Ok(RotationStatus { owed_since: machine.rotation_owed_since, keys: keys.collect() })
 }
 
-/// The time since which a rotation is due, computed from the computer's current keys.
-pub(crate) fn rotation_due_since(
-    context: &Context<'_>,
-    machine: &MachineRecord,
-) -> Result<Option<Timestamp>, StateError> {
-    Ok(earliest_due(machine, &keys_of(context.state, &machine.id)?))
-}
-
-pub(crate) fn earliest_due(machine: &MachineRecord, keys: &[MachineKeyState]) -> Option<Timestamp> {
-    keys.iter().filter_map(|key| key.owes_since(machine)).min()
+/// Works out from its keys since when the computer `id` owes a rotation, stores that, and returns it.
+pub(crate) fn update(state: &mut dyn State, id: &MachineId) -> Result<Option<Timestamp>, StateError> {
+    let keys = keys_of(state, id)?;
+    computers::change(state, id, |computer| {
+        computer.rotation_owed_since = keys.iter().filter_map(|key| key.owes_since(computer)).min();
+        computer.rotation_owed_since
+    })
 }

@@ -4,13 +4,12 @@ use strongroom_rows::StateError;
 use strongroom_values::key_state::KeyState;
 use strongroom_values::sealed::Fingerprint;
 
-use crate::computers::edit::edit_id;
-use crate::computers::lookup;
-use crate::computers::row::Computer;
+use crate::computers::access::Access;
+use crate::computers::edit::edit;
+use crate::computers::{self, key_of, lookup};
 use crate::context::Context;
+use crate::keys::KeyRecord;
 use crate::keys::sources::SecretRecord;
-use crate::keys::{self, KeyRecord};
-use crate::state::RowsExt as _;
 
 /// An escrow is compared with at most this many copies, the newest. A thousand clones of one image must not cost a
 /// million reads.
@@ -22,7 +21,7 @@ const SHARED_KEYS_MAX: usize = 16;
 /// The newest keys that have `secret`.
 pub(crate) fn newest(context: &Context<'_>, secret: &SecretRecord) -> Result<Vec<KeyRecord>, StateError> {
     let ids = &secret.keys[secret.keys.len().saturating_sub(COMPARED_MAX)..];
-    ids.iter().map(|id| context.state.required(&id.row_key())).collect()
+    ids.iter().map(|id| Ok(key_of(context.state, *id)?.key)).collect()
 }
 
 /// Whether `key` may open a volume now.
@@ -47,7 +46,7 @@ pub(crate) fn update_shared_marks(
         let is_shared =
             *is_used && copies.iter().any(|(other, is_used, _)| *is_used && other.machine != key.machine);
         if is_shared != *is_marked {
-            edit_id(context, &key.machine, |access| {
+            edit(context, &key.machine, |access| {
                 access.shared.retain(|id| *id != key.id);
                 access.shared.extend(is_shared.then_some(key.id));
             })?;
@@ -59,12 +58,12 @@ pub(crate) fn update_shared_marks(
 /// Unmarks the shared keys that are no longer in use on this computer, and returns their fingerprints.
 pub(crate) fn unmark_unused_shared_keys(
     context: &Context<'_>,
-    access: &mut Computer,
+    access: &mut Access,
 ) -> Result<Vec<Fingerprint>, StateError> {
     let mut unshared = Vec::new();
     access.shared.drain(..access.shared.len().saturating_sub(SHARED_KEYS_MAX));
     for id in std::mem::take(&mut access.shared) {
-        match keys::key(context.state, id)? {
+        match computers::key(context.state, id)? {
             Some(key) if is_live(&key) && access.life.retirement().is_none() => access.shared.push(id),
             key => unshared.extend(key.map(|key| key.fingerprint)),
         }

@@ -8,15 +8,14 @@ use super::{Loss, RetiredBy};
 use crate::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::approvals::{RequestedAction, consent, endings};
 use crate::callers::reason::EndCause;
+use crate::computers::access::Access;
 use crate::computers::edit::AccessEdit;
 use crate::computers::need::opened_by;
 use crate::computers::reported::StateAt;
-use crate::computers::row::Computer;
-use crate::computers::{ComputerEvent, basics, lookup};
+use crate::computers::{self, ComputerEvent, basics, lookup};
 use crate::context::{ApplyError, Context};
 use crate::import_log::ImportLog;
 use crate::import_log::totals::ImportNotes;
-use crate::keys;
 use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
 use crate::ties::assignments::End;
 
@@ -47,7 +46,7 @@ pub(crate) fn retire(
 /// Ends the computer's retirement, if there is one. With `was_mistake`, its users are listed again, without their ties.
 pub(crate) fn end_retirement(context: &mut Context<'_>, edit: &mut AccessEdit, was_mistake: bool) {
     if edit.access.life.retirement().is_some() && !edit.access.is_rejected(edit.device) {
-        let Computer { life, assignments, .. } = &mut edit.access;
+        let Access { life, assignments, .. } = &mut edit.access;
         life.purge_request = None;
         for retirement in life.retirements.iter_mut().filter(|retirement| retirement.until.is_none()) {
             retirement.until = Some(context.at);
@@ -162,7 +161,7 @@ pub(crate) fn mark_lost(
 /// Cancels the requests for the keys that open `machine`, granted or not. Their approvers did not know that it is lost.
 pub(crate) fn end_reveals_of(context: &mut Context<'_>, machine: &MachineId) -> Result<(), StateError> {
     for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
-        let key = keys::key(context.state, approval.key_id)?;
+        let key = computers::key(context.state, approval.key_id)?;
         if key
             .map(|key| opened_by(context.state, &key))
             .transpose()?

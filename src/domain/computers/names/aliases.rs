@@ -4,7 +4,7 @@ use strongroom_rows::StateError;
 use strongroom_values::ids::MachineId;
 
 use super::{MachineName, reported_names};
-use crate::computers::row::Computer;
+use crate::computers::access::Access;
 use crate::computers::{names, past};
 use crate::context::Context;
 use crate::policy;
@@ -29,7 +29,7 @@ pub(crate) fn alias_rows(machine: &MachineId, serial: &MachineId) -> impl Iterat
 }
 
 /// All index rows that may exist for a computer's other names, former ids and serial number.
-pub(crate) fn name_rows(access: &Computer) -> Vec<MachineName> {
+pub(crate) fn name_rows(access: &Access) -> Vec<MachineName> {
     let search_rows = access.names.iter().filter_map(|name| MachineName::reported(&access.machine, name));
     search_rows
         .chain(access.serial.iter().chain(&access.former_ids).flat_map(|id| alias_rows(&access.machine, id)))
@@ -42,7 +42,7 @@ pub(crate) fn index_rows(rows: &dyn Rows, id: &MachineId) -> Result<Vec<MachineN
 }
 
 /// Deletes a computer's imported description and OU, its other names, its former ids and its serial number.
-pub(crate) fn forget_description(context: &mut Context<'_>, access: &mut Computer) -> Result<(), StateError> {
+pub(crate) fn forget_description(context: &mut Context<'_>, access: &mut Access) -> Result<(), StateError> {
     let id = access.machine.clone();
     for row in name_rows(access).into_iter().chain(reported_names(context.state, &id)?) {
         context.state.delete::<MachineName>(&row.key());

@@ -11,7 +11,7 @@ use strongroom_values::secrets::check_is_none;
 use strongroom_values::typed::is_same_in_lower_case;
 use strongroom_values::words::TpmState;
 
-use crate::computers::row::Computer;
+use crate::computers::access::Access;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
 
@@ -96,7 +96,7 @@ pub(crate) fn is_same(one: &MachineId, other: &MachineId) -> bool {
     is_same_in_lower_case(one.as_str(), other.as_str())
 }
 
-impl Computer {
+impl Access {
     /// The name of the TPM's state, if a device has reported it.
     pub fn known_tpm(&self) -> Option<&'static str> {
         (self.tpm != TpmState::Unknown).then(|| self.tpm.as_str())

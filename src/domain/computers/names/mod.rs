@@ -32,7 +32,7 @@ use strongroom_values::order::Order as _;
 use strongroom_values::typed::{is_same_in_lower_case, lower};
 
 use self::labels::has;
-use super::{Computer, MachineRecord, lookup};
+use super::{Access, Computer, lookup};
 use crate::callers::{Operation, allows};
 use crate::policy::{self, Domains};
 use crate::state::rows::row;
@@ -43,7 +43,7 @@ pub const CALLED_MAX: usize = 64;
 /// The length to which Windows cuts a name where it needs a NetBIOS name.
 const NETBIOS_LETTERS: usize = 15;
 
-impl Computer {
+impl Access {
     /// Every name that the computer has or had, and its serial number.
     ///
     /// # Errors
@@ -214,7 +214,8 @@ fn oldest_first(rows: &dyn Rows, candidates: &[MachineId]) -> Result<(Vec<Machin
     }
     let mut ranked = Vec::new();
     for id in candidates {
-        ranked.push((lookup::access(rows, id)?.map_or(0, |access| access.earlier_namesakes), id.clone()));
+        ranked
+            .push((lookup::machine(rows, id)?.map_or(0, |computer| computer.earlier_namesakes), id.clone()));
     }
     ranked.order_by_key(|(earlier, _)| *earlier);
     let has_oldest = ranked[0].0 < ranked[1].0;
@@ -236,8 +237,7 @@ pub fn find_by_name(rows: &dyn Rows, name: &MachineId) -> Result<Vec<MachineId>,
         if host.chars().count() == NETBIOS_LETTERS {
             let longer: Vec<MachineName> = rows.rows(lower(host).as_bytes(), None, CALLED_MAX)?;
             found.extend(longer.into_iter().map(|row| row.machine));
-            let longer: Vec<MachineRecord> =
-                rows.rows(host.to_ascii_uppercase().as_bytes(), None, CALLED_MAX)?;
+            let longer: Vec<Computer> = rows.rows(host.to_ascii_uppercase().as_bytes(), None, CALLED_MAX)?;
             found.extend(longer.into_iter().map(|machine| machine.id));
         }
     }
@@ -301,12 +301,10 @@ pub fn domain_of(rows: &dyn Rows, id: &MachineId) -> Result<String, StateError> 
     if !id_domain.is_empty() {
         return Ok(id_domain.to_owned());
     }
-    let imported = lookup::inventory(rows, id)?.map(|record| record.description.domain);
-    if let Some(imported) = imported.filter(|domain| !real_domain(domain).is_empty()) {
-        return Ok(imported);
-    }
-    let reported = lookup::compliance(rows, id)?.map(|record| record.report.domain);
-    Ok(reported.filter(|domain| !real_domain(domain).is_empty()).unwrap_or_default())
+    let Some(computer) = lookup::machine(rows, id)? else { return Ok(String::new()) };
+    let imported = computer.inventory.iter().map(|description| &description.domain);
+    let mut domains = imported.chain(computer.report.iter().map(|record| &record.report.domain));
+    Ok(domains.find(|domain| !real_domain(domain).is_empty()).cloned().unwrap_or_default())
 }
 
 /// The names by which people may list a computer: its id, its host name with the domain, and the host name alone.
@@ -324,9 +322,10 @@ pub fn with_domain(rows: &dyn Rows, id: &MachineId) -> Result<Option<MachineId>,
 
 /// The index rows that find a computer under the names that its device and an import use.
 pub fn reported_names(rows: &dyn Rows, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
-    let reported = lookup::compliance(rows, id)?.map(|record| record.report.name);
-    let imported = lookup::inventory(rows, id)?.map(|record| record.description.name);
-    Ok(reported.into_iter().chain(imported).filter_map(|name| MachineName::reported(id, &name)).collect())
+    let Some(computer) = lookup::machine(rows, id)? else { return Ok(Vec::new()) };
+    let reported = computer.report.iter().map(|record| &record.report.name);
+    let names = reported.chain(computer.inventory.iter().map(|description| &description.name));
+    Ok(names.filter_map(|name| MachineName::reported(id, name)).collect())
 }
 
 /// Whether both names mean the same domain. A short name, such as `CORP`, matches the first label of a long one, and

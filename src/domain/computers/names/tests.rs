@@ -3,8 +3,7 @@ use strongroom_values::inventory::Description;
 
 use super::*;
 use crate::callers::Operation;
-use crate::computers::MachineRecord;
-use crate::computers::inventory::InventoryRecord;
+use crate::computers::Computer;
 use crate::policy::PolicyRecord;
 use crate::state::StateExt as _;
 use crate::state::memory::Memory;
@@ -19,10 +18,13 @@ fn known(machines: &[(&str, &str)]) -> Memory {
     let mut state = Memory::new();
     for (machine, domain) in machines {
         let machine = id(machine);
-        state.put(&MachineRecord::first_heard_of(machine.clone(), Timestamp(1)));
+
         MachineName::of(&machine).iter().for_each(|row| state.put(row));
         let description = Description { domain: (*domain).to_owned(), ..Description::default() };
-        state.put(&InventoryRecord { machine, description });
+        state.put(&Computer {
+            inventory: Some(description),
+            ..Computer::first_heard_of(machine, Timestamp(1))
+        });
     }
     state
 }
@@ -97,7 +99,7 @@ fn a_machine_that_has_its_name_in_two_domains_gets_another_id_however_long_that_
         panic!("it is known")
     };
     assert_ne!(other, id(name));
-    state.put(&MachineRecord::first_heard_of(other.clone(), Timestamp(1)));
+    state.put(&Computer::first_heard_of(other.clone(), Timestamp(1)));
     assert_eq!(resolve(&state, &id(name), "b.example").unwrap(), NamedMachine::Known(other));
 }
 

@@ -5,8 +5,8 @@ use strongroom_values::ids::{Role, Timestamp, UserName};
 
 use super::FormerUser;
 use crate::callers::reason::EndCause;
+use crate::computers::access::Access;
 use crate::computers::lookup::access_of;
-use crate::computers::row::Computer;
 use crate::context::Context;
 use crate::keys::KeyRecord;
 use crate::keys::past::{FORMER_MACHINES_MAX, KEPT_PATTERNS_MAX, KeyPast};
@@ -60,7 +60,7 @@ fn add_machine(past: &mut KeyPast, key: &KeyRecord) {
 /// `computer` replaces a row that had the assignments `before`.
 pub(crate) fn keep_with_machine(
     context: &Context<'_>,
-    computer: &mut Computer,
+    computer: &mut Access,
     before: &[Assignment],
 ) -> Result<(), StateError> {
     let mut pairs = before.iter().zip(computer.assignments.iter());
@@ -84,7 +84,7 @@ pub(crate) fn keep_with_machine(
 /// Stores with the computer the approval patterns that match `user`, whose assignment has this `end`.
 pub(crate) fn keep_user(
     context: &Context<'_>,
-    computer: &mut Computer,
+    computer: &mut Access,
     demands: &ApprovalPatterns<'_>,
     (user, end): (&UserName, (Timestamp, EndCause)),
 ) -> Result<(), StateError> {

@@ -19,29 +19,30 @@ pub(crate) mod names;
 mod targets;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, Role, Timestamp};
 
-use super::{Computer, MachineRecord, lookup};
-use crate::approvals;
+use super::{Access, Computer, lookup};
 use crate::callers::reason::EndCause;
+use crate::keys::KeyRecord;
 use crate::keys::past::KeyPast;
 use crate::keys::sources::SecretRecord;
-use crate::keys::{self, KeyRecord};
 use crate::policy::approval_patterns::ApprovalPatterns;
 use crate::policy::document::Policy;
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
 use crate::ties::assignments::Assignment;
+use crate::{approvals, computers};
 
 /// The computers that `key` may open: its own, one that is being merged into it, and those with the same secret.
-pub(crate) fn opened_by(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<MachineRecord>, StateError> {
+pub(crate) fn opened_by(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<Arc<Computer>>, StateError> {
     let mut ids = BTreeSet::from([key.machine.clone()]);
     ids.extend(lookup::access(rows, &key.machine)?.and_then(|access| access.absorbing));
     for copy in SecretRecord::read(rows, key.fingerprint)?.keys {
         ids.extend(
-            keys::key(rows, copy)?
+            computers::key(rows, copy)?
                 .filter(|copy| !copy.state.is_disputed_or_withdrawn())
                 .map(|copy| copy.machine),
         );
@@ -54,12 +55,7 @@ pub(crate) fn opened_by(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<MachineR
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn is_lost(rows: &dyn Rows, key: &KeyRecord) -> Result<bool, StateError> {
-    for machine in opened_by(rows, key)? {
-        if lookup::access(rows, &machine.id)?.is_some_and(|access| access.life.loss.is_some()) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    Ok(opened_by(rows, key)?.iter().any(|computer| computer.access.life.loss.is_some()))
 }
 
 /// Whether a reveal of `key` requires approval under `policy`. The policy may match a computer by any of its names.
@@ -85,7 +81,7 @@ pub enum Need {
 impl Need {
     /// The most serious reason that applies to a key; `None` if the key needs no approval or does not exist.
     pub fn of(rows: &dyn Rows, policy: &Policy, key: KeyId) -> Result<Option<Self>, StateError> {
-        let Some(key) = keys::key(rows, key)? else { return Ok(None) };
+        let Some(key) = computers::key(rows, key)? else { return Ok(None) };
         if is_lost(rows, &key)? {
             return Ok(Some(Self::Lost));
         }
@@ -113,10 +109,7 @@ impl<'a> ApprovalPatterns<'a> {
                 lookup::access(rows, &machine.id)
                     .map(|access| access.is_some_and(|access| access.life.loss.is_some()))
             };
-            if is_lost()?
-                || (!self.is_empty()
-                    && !self.on_machine(rows, &Computer::read(rows, &machine.id)?, key)?.is_empty())
-            {
+            if is_lost()? || (!self.is_empty() && !self.on_machine(rows, &machine.access, key)?.is_empty()) {
                 return Ok(true);
             }
         }
@@ -127,7 +120,7 @@ impl<'a> ApprovalPatterns<'a> {
     pub fn on_machine(
         &self,
         rows: &dyn Rows,
-        computer: &Computer,
+        computer: &Access,
         key: &KeyRecord,
     ) -> Result<BTreeSet<String>, StateError> {
         let mut found = self.matching(&PatternTargets::read_with(rows, self.policy, computer, None)?);

@@ -5,21 +5,21 @@
 use std::collections::BTreeSet;
 
 use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::inventory::Description;
 use strongroom_values::tally::{DAY_MS, REQUEST_DAYS};
 
 use super::WaitingTime;
+use crate::approvals;
+use crate::computers::access::Access;
 use crate::computers::edit::AccessEdit;
-use crate::computers::inventory::InventoryRecord;
-use crate::computers::lookup;
-use crate::computers::row::Computer;
+use crate::computers::{keys_of, lookup};
 use crate::context::Context;
 use crate::import_log::limit::may_change;
 use crate::import_log::{began_at, is_importer};
-use crate::keys::rotation::keys_of;
 use crate::policy::approval_patterns::ApprovalPatterns;
 use crate::policy::patterns::{self, PatternSet, PatternTargets};
+use crate::policy::{self};
 use crate::state::StateError;
-use crate::{approvals, policy};
 
 /// A name, domain or OU that an imported row gives to a computer.
 #[derive(Clone, Copy)]
@@ -51,7 +51,7 @@ impl Naming<'_> {
 /// approval under the matching patterns even while a naming itself awaits approval.
 pub(crate) fn may_name<const N: usize>(
     context: &mut Context<'_>,
-    computer: &mut Computer,
+    computer: &mut Access,
     namings: [Naming<'_>; N],
 ) -> Result<[bool; N], StateError> {
     if !is_importer(context) || !approvals::is_on(context.state)? {
@@ -70,7 +70,7 @@ pub(crate) fn may_name<const N: usize>(
     let may = what.map_or(Ok(true), |what| may_change(context, &computer.machine, what))?;
     // Remember the patterns even if the naming is allowed here: it may still have to wait because it removes the
     // computer from a group.
-    if !found.is_empty() && lookup::machine(context.state, &computer.machine)?.is_some() {
+    if !found.is_empty() {
         let now = waiting_time(context)?;
         let (time, kept) = computer.imported_needs.get_or_insert_with(|| (now, Vec::new()));
         *time = time.with(now);
@@ -86,8 +86,10 @@ pub(crate) fn may_give_domain(
     domain: &str,
 ) -> Result<bool, StateError> {
     let is_limited = is_importer(context) && approvals::is_on(context.state)?;
-    let Some(machine) = lookup::machine(context.state, id)?.filter(|_| is_limited) else { return Ok(true) };
-    let mut edit = AccessEdit::without_caller(context, &machine)?;
+    if !is_limited {
+        return Ok(true);
+    }
+    let mut edit = AccessEdit::without_caller(context, id)?;
     let [may] = may_name(context, &mut edit.access, [Naming::Domain(domain)])?;
     edit.finish(context).map(|()| may)
 }
@@ -115,21 +117,20 @@ pub(crate) fn new_needs(
     Ok(None)
 }
 
-/// Whether an import may give a computer this OU or inventory record. If the computer leaves a group as a result, a
+/// Whether an import may give a computer this OU or description. If the computer leaves a group as a result, a
 /// help desk that is limited to that group loses access to it.
 pub(crate) fn may_regroup(
     context: &mut Context<'_>,
-    access: &Computer,
-    (unit, described): (&str, Option<&InventoryRecord>),
+    access: &Access,
+    (unit, described): (&str, Option<&Description>),
 ) -> Result<bool, StateError> {
     if !approvals::is_on(context.state)? {
         return Ok(true);
     }
     let (id, policy) = (&access.machine, policy::in_force(context.state)?);
     let stored = lookup::inventory(context.state, id)?;
-    let before = PatternTargets::without_reports(id, stored.as_ref(), Some(access));
-    let after = PatternTargets::without_reports(id, described.or(stored.as_ref()), None);
-    let after = PatternTargets { units: patterns::units(unit), ..after };
+    let before = PatternTargets::without_reports(id, stored.as_ref(), &access.unit);
+    let after = PatternTargets::without_reports(id, described.or(stored.as_ref()), unit);
     let keeps_all = |old: &[String], new: &[String]| old.iter().all(|name| new.contains(name));
     if keeps_all(&before.machine_names, &after.machine_names) && keeps_all(&before.units, &after.units) {
         return Ok(true);

@@ -2,7 +2,7 @@
 
 use strongroom_values::ids::{Timestamp, UserName};
 
-use crate::computers::row::Computer;
+use crate::computers::access::Access;
 use crate::people::UserNames;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets, forms, is_of_people, units};
@@ -17,7 +17,7 @@ impl PatternTargets {
     pub fn read(
         rows: &dyn Rows,
         policy: &Policy,
-        access: &Computer,
+        access: &Access,
         since: Timestamp,
     ) -> Result<Self, StateError> {
         Self::read_with(
@@ -31,7 +31,7 @@ impl PatternTargets {
     pub(crate) fn read_with(
         rows: &dyn Rows,
         policy: &Policy,
-        access: &Computer,
+        access: &Access,
         users_since: Option<Timestamp>,
     ) -> Result<Self, StateError> {
         let mut user_names = Vec::new();
@@ -62,7 +62,7 @@ impl PatternSet {
         &self,
         rows: &dyn Rows,
         policy: &Policy,
-        access: &Computer,
+        access: &Access,
         since: Timestamp,
     ) -> Result<bool, StateError> {
         let users_since = self.names_people().then_some(since);

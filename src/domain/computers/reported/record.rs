@@ -9,15 +9,16 @@ use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::inventory::Description;
 
 use super::{ComplianceHistory, LastReport, MachineReport, Moment, ReportTime};
-use crate::state::rows::row;
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::computers::lookup;
+use crate::state::{Rows, StateError};
 
 /// How far a device's clock may be ahead of the cluster's, in milliseconds, before its time is not believed.
 pub const CLOCK_AHEAD_MAX_MS: u64 = 10 * 60 * 1_000;
 
-/// The newest report of a machine. Its row has the times of when it was written. Later times are in
+/// The newest report of a machine. The row of its computer has the times of when it was written. Later times are in
 /// [`LastReport`], and [`crate::computers::compliance`] combines the two.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ComplianceRecord {
@@ -54,6 +55,12 @@ pub fn credible_time(device: Timestamp, stamp: Timestamp) -> Timestamp {
 }
 
 impl ComplianceRecord {
+    /// The stored report of a computer that has a [`LastReport`].
+    pub(crate) fn required(rows: &dyn Rows, id: &MachineId) -> Result<Self, StateError> {
+        let report = lookup::required(rows, id)?.report.clone();
+        report.ok_or_else(|| StateError(format!("the last report of {id} is missing").into()))
+    }
+
     /// Whether the device's clock was ahead.
     pub fn clock_ahead(&self) -> bool {
         self.report.at > self.at
@@ -66,6 +73,14 @@ impl ComplianceRecord {
             (self.report.at, self.at, self.since) = (last.device, last.at, last.run.at);
         }
         self
+    }
+}
+
+impl From<&MachineReport> for Description {
+    fn from(report: &MachineReport) -> Self {
+        let MachineReport { domain, name, make, model, machine_type, os, .. } = report;
+        let [domain, name, make, model, os] = [domain, name, make, model, os].map(String::clone);
+        Self { domain, name, make, model, machine_type: *machine_type, os }
     }
 }
 
@@ -131,7 +146,7 @@ impl<'a> ReportMerger<'a> {
         let record = match &mut self.record {
             Some(record) => record,
             unread => {
-                let record: ComplianceRecord = self.rows.required(&self.machine.row_key())?;
+                let record = ComplianceRecord::required(self.rows, self.machine)?;
                 record.report.name.clone_into(&mut self.name_before);
                 self.was_own_agent = Some(record.report.is_from_own_agent());
                 unread.insert(record)
@@ -165,5 +180,3 @@ impl<'a> ReportMerger<'a> {
         Ok(merged)
     }
 }
-
-row!(ComplianceRecord, Compliance, |record| record.report.machine.row_key(), of report.machine);

@@ -3,7 +3,7 @@
 use strongroom_values::ids::Timestamp;
 
 use crate::callers::reason::{EndCause, Reason};
-use crate::computers::row::Computer;
+use crate::computers::access::Access;
 use crate::import_log::undos::lost_undo;
 use crate::keys::KeyRecord;
 use crate::state::{Rows, StateError};
@@ -13,7 +13,7 @@ use crate::ties::assignments::{AssignedBy, Assignment};
 use crate::ties::drives::DriveKey;
 use crate::ties::suspension::Suspension;
 
-impl Computer {
+impl Access {
     /// Why `account` does or does not get `key` at the time `at`.
     ///
     /// # Errors

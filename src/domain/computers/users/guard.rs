@@ -7,8 +7,8 @@ use strongroom_values::tally::DAY_MS;
 
 use crate::approvals::request::UserChange;
 use crate::approvals::{self, Listed, RequestedAction};
+use crate::computers::access::Access;
 use crate::computers::need::names::new_needs;
-use crate::computers::row::Computer;
 use crate::context::Context;
 use crate::import_log::limit::{ChangePermit, deed_of};
 use crate::import_log::totals::ImportNotes;
@@ -31,7 +31,7 @@ pub(crate) struct UsersBefore {
 }
 
 impl UsersBefore {
-    pub fn of(context: &Context<'_>, computer: &Computer) -> Result<Self, StateError> {
+    pub fn of(context: &Context<'_>, computer: &Access) -> Result<Self, StateError> {
         // One import may add the users of a computer row by row. That does not count as changing existing users.
         let is_from_this_import = |assignment: &Assignment| {
             import_log::current(context).is_some_and(|import| assignment.source.has_import(import))
@@ -48,7 +48,7 @@ impl UsersBefore {
 
     /// Accepts the change of users in `computer`, or rolls it back if it has to wait for approval. Returns whether it was
     /// accepted.
-    pub fn settle(self, context: &mut Context<'_>, computer: &mut Computer) -> Result<bool, StateError> {
+    pub fn settle(self, context: &mut Context<'_>, computer: &mut Access) -> Result<bool, StateError> {
         let after = users_of(computer);
         let mut change =
             UserChange { added: &after - &self.users, ended: &self.users - &after, ..UserChange::default() };
@@ -67,7 +67,7 @@ impl UsersBefore {
     fn needs_by_new_users(
         &self,
         context: &Context<'_>,
-        computer: &Computer,
+        computer: &Access,
     ) -> Result<Option<String>, StateError> {
         let Some(before) = &self.assignments else { return Ok(None) };
         let is_new = |assignment: &&Assignment| {
@@ -127,6 +127,6 @@ pub(crate) fn note_waiting_user(
     Ok(())
 }
 
-fn users_of(computer: &Computer) -> BTreeSet<UserName> {
+fn users_of(computer: &Access) -> BTreeSet<UserName> {
     computer.current().map(|assignment| assignment.user.clone()).collect()
 }

@@ -4,8 +4,8 @@ use strongroom_values::ids::{KeyId, RequestId, Timestamp, UserName};
 use uuid::Uuid;
 
 use crate::callers::reason::EndCause;
-use crate::computers::row::Computer;
-use crate::keys;
+use crate::computers;
+use crate::computers::access::Access;
 use crate::state::{Rows, StateError};
 use crate::ties::ImportedRow;
 use crate::ties::account::Account;
@@ -28,7 +28,7 @@ pub(crate) struct SourceRow<'a> {
     pub is_new_key: bool,
 }
 
-impl Computer {
+impl Access {
     /// Records the object of the row's key. Returns whether the key is new, or new to its object.
     pub(crate) fn note_key_of_row(&mut self, row: &SourceRow<'_>) -> bool {
         let pair = row.key.zip(row.object);
@@ -153,7 +153,7 @@ impl Computer {
         }
         for key in keys {
             if self.is_on_system_volume(key.id)
-                || keys::key(rows, key.id)?.is_none_or(|key| !self.rests_on_imports(&key))
+                || computers::key(rows, key.id)?.is_none_or(|key| !self.rests_on_imports(&key))
             {
                 return Ok(true);
             }

@@ -6,16 +6,18 @@ pub(crate) mod guard;
 pub(crate) mod imported;
 mod objects;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_values::ids::{DeviceId, RequestId, Timestamp, UserName};
 
+use super::Access;
 use super::reported::contact::is_contact_due;
-use super::{Computer, MachineRecord};
+use crate::computers::UserMachine;
+use crate::computers::past::Users;
 use crate::people::UserNames;
 use crate::ties::assignments::Assignment;
 
-impl Computer {
+impl Access {
     /// Whether the person with these `names` is a user of the computer, with or without a tie.
     pub fn has_user(&self, names: &UserNames) -> bool {
         self.current().any(|own| names.have(own) && !own.sid.as_ref().is_some_and(|sid| names.lack_sid(sid)))
@@ -54,7 +56,23 @@ impl Computer {
         people
     }
 
-    /// Whether undoing `import` changes this row.
+    /// Those people, without the times.
+    pub fn users(&self) -> Vec<UserName> {
+        self.people().into_iter().map(|(user, _)| user).collect()
+    }
+
+    /// Every name by which they are found. Those that lists show come last.
+    pub fn user_names(&self) -> Vec<UserName> {
+        Users::of(self).into_names()
+    }
+
+    /// The rows by which their names find the computer, each under its case-folded name.
+    pub fn indexed_users(&self) -> BTreeMap<String, UserMachine> {
+        let row = |user: UserName| (user.folded(), UserMachine { user, machine: self.machine.clone() });
+        self.user_names().into_iter().map(row).collect()
+    }
+
+    /// Whether undoing `import` changes anything here.
     pub fn rests_on(&self, import: RequestId) -> bool {
         let is_affected = |own: &Assignment| {
             own.source.has_import(import) || own.ties.iter().any(|tie| tie.is_stated_by(import))
@@ -67,15 +85,5 @@ impl Computer {
     /// Whether an assignment has one of `names`.
     pub fn mentions(&self, names: &[UserName]) -> bool {
         self.assignments.iter().any(|own| own.is_called(names))
-    }
-}
-
-impl MachineRecord {
-    /// Every name by which the computer's users are found: first the names that only its stored `access` row has, and
-    /// then those in this record.
-    pub fn user_names(&self, access: Option<&Computer>) -> Vec<UserName> {
-        let mut seen = BTreeSet::from_iter(self.users.iter().map(UserName::folded));
-        let others = access.into_iter().flat_map(Computer::current).flat_map(Assignment::names);
-        others.filter(|user| seen.insert(user.folded())).chain(&self.users).cloned().collect()
     }
 }

@@ -4,10 +4,10 @@
 use strongroom_values::ids::{KeyId, RequestId};
 use uuid::Uuid;
 
-use crate::computers::row::{Computer, OBJECT_KEYS_MAX, ObjectKey};
+use crate::computers::access::{Access, OBJECT_KEYS_MAX, ObjectKey};
 use crate::ties::assignments::Assignment;
 
-impl Computer {
+impl Access {
     /// Records that `import` has listed `key` under `object`. Returns whether it is the first to do so.
     pub(crate) fn note_object_key(&mut self, key: KeyId, object: Uuid, import: RequestId) -> bool {
         let is_new = !self.objects_of(key).any(|known| known == object);

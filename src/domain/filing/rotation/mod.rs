@@ -10,17 +10,16 @@ use strongroom_values::refusal::Refusal;
 use crate::callers::Operation;
 use crate::computers::devices::drives::ObsoleteKeys;
 use crate::computers::edit::AccessEdit;
-use crate::computers::keys::owed::earliest_due;
+use crate::computers::keys::owed;
 use crate::computers::names::speaks_for;
 use crate::computers::reported::VolumeReport;
-use crate::computers::{self, MachineRecord, basics, reported_volumes};
+use crate::computers::{self, Computer, basics, change_key, key_of, keys_of, reported_volumes};
 use crate::context::requests::{Remembered, Retry};
 use crate::context::{ApplyError, Context};
 use crate::filing::KeyEvent;
-use crate::keys::rotation::{MachineKeyState, key_of, keys_of};
 use crate::keys::sources::KeySources;
-use crate::keys::{self, KeyHistory, KeyRecord};
-use crate::state::{Row, RowsExt as _, StateError, StateExt as _};
+use crate::keys::{KeyRecord, StoredKey};
+use crate::state::StateError;
 
 /// A key that a device confirms to use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +59,7 @@ pub(crate) fn apply(context: &mut Context<'_>, confirm: &ConfirmKey) -> Result<K
     if let Some(confirmed) = retry.answered(context.state)? {
         return Ok(confirmed);
     }
-    if keys::key(context.state, confirm.key_id)?
+    if computers::key(context.state, confirm.key_id)?
         .is_none_or(|key| key.machine != confirm.machine || key.state.is_disputed_or_withdrawn())
     {
         let why = format!(
@@ -69,18 +68,16 @@ pub(crate) fn apply(context: &mut Context<'_>, confirm: &ConfirmKey) -> Result<K
         );
         return Err(Refusal::NotFound(why).into());
     }
-    let (confirmed, machine) =
-        (key_of(context.state, confirm.key_id)?, context.state.required(&confirm.machine.row_key())?);
-    confirm_key(context, confirmed, machine, &retry)
+    confirm_key(context, key_of(context.state, confirm.key_id)?, &retry)
 }
 
 fn confirm_key(
     context: &mut Context<'_>,
-    mut confirmed: MachineKeyState,
-    machine: MachineRecord,
+    mut confirmed: StoredKey,
     retry: &Retry,
 ) -> Result<KeyConfirmed, ApplyError> {
-    let mut edit = AccessEdit::of(context, &machine.id, Some(&machine))?;
+    let machine = computers::required(context.state, &confirmed.key.machine)?;
+    let mut edit = AccessEdit::of(context, &machine.id)?;
     let is_of_clone = is_of_clone(&mut edit, &confirmed, context.at);
     if let Some(newer) = confirmed.history.replaced_by.filter(|_| !is_of_clone) {
         edit.finish(context)?;
@@ -100,9 +97,9 @@ fn confirm_key(
     let may_confirm = may_retire(Some(&edit), &confirmed.key);
     let was_unconfirmed = may_confirm && (was_replaced || confirmed.is_unconfirmed());
     if was_unconfirmed {
-        bring_into_use(context, &mut confirmed);
+        bring_into_use(context, &mut confirmed)?;
     }
-    let volumes = reported_volumes(context, &machine)?;
+    let volumes = reported_volumes(context, &machine.id)?;
     let volume = &confirmed.key.volume;
     // Active keys of other clones stay. A disclosed key is retired; a clone that still has it will confirm it again.
     let must_stay = |key: &KeyRecord| {
@@ -112,7 +109,7 @@ fn confirm_key(
     let is_retirable = |key: &KeyRecord| may_confirm && may_retire(Some(&edit), key) && !must_stay(key);
     let mut keys = keys_of(context.state, &machine.id)?;
     let replaced = replaced_keys(&confirmed, (&machine, &keys), volume, is_retirable);
-    retire(context, &mut keys, &replaced, confirmed.key.id);
+    retire(context, &mut keys, &replaced, confirmed.key.id)?;
     for old in &replaced {
         // Whoever has been shown the old secret could have sent it from another computer.
         let has_old =
@@ -122,7 +119,13 @@ fn confirm_key(
         }
     }
     let is_new = was_unconfirmed || !replaced.is_empty();
-    let reply = finish_confirmation(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
+    let KeyRecord { id: key_id, state, .. } = confirmed.key;
+    let rotation_owed_since = match is_new {
+        true => audit_confirmation(context, &machine.id, key_id, replaced.clone())?,
+        false => machine.rotation_owed_since,
+    };
+    basics::note_contact(context, &machine.id, computers::last_report(context.state, &machine.id)?);
+    let reply = KeyConfirmed { key_id, state, replaced, rotation_owed_since };
     edit.finish(context)?;
     if is_new {
         retry.remember(context, Remembered::of(&reply))?;
@@ -146,27 +149,10 @@ fn is_on_other_volume(volumes: &[VolumeReport], volume: &VolumeId, key: &KeyReco
     volumes.iter().any(|other| !other.volume.is_same(volume) && other.lists(key.id))
 }
 
-/// Audits a confirmation if it `is_new`, updates the computer's last contact, and returns the reply.
-fn finish_confirmation(
-    context: &mut Context<'_>,
-    confirmed: &KeyRecord,
-    (mut machine, keys): (MachineRecord, &[MachineKeyState]),
-    replaced: Vec<KeyId>,
-    is_new: bool,
-) -> Result<KeyConfirmed, StateError> {
-    if is_new {
-        audit_confirmation(context, (&mut machine, keys), confirmed.id, replaced.clone());
-    }
-    let rotation_owed_since = machine.rotation_owed_since;
-    let last_report = computers::last_report(context.state, &machine.id)?;
-    basics::note_contact(context, Some(machine), &confirmed.machine, last_report)?;
-    Ok(KeyConfirmed { key_id: confirmed.id, state: confirmed.state, replaced, rotation_owed_since })
-}
-
 /// Notes the reuse if the device confirms a key that was once replaced, and returns whether another replaced key was
 /// recently reused too. If so, clones of one disk check in as one computer, and would replace each other's keys
 /// forever.
-fn is_of_clone(edit: &mut AccessEdit, confirmed: &MachineKeyState, now: Timestamp) -> bool {
+fn is_of_clone(edit: &mut AccessEdit, confirmed: &StoredKey, now: Timestamp) -> bool {
     let (access, id) = (&mut edit.access, confirmed.key.id);
     let is_noted = access.used_again(now).any(|key| key == id);
     if !(is_noted || confirmed.history.replaced_by.is_some())
@@ -184,18 +170,24 @@ pub(crate) fn may_retire(edit: Option<&AccessEdit>, key: &KeyRecord) -> bool {
     edit.is_none_or(|edit| edit.access.may_confirm_or_retire(edit.device, key.id))
 }
 
-/// Audits a confirmation, and updates the time since which the computer's rotation is due.
+/// Audits a confirmation. Updates and returns the time since which the computer's rotation is due.
 fn audit_confirmation(
     context: &mut Context<'_>,
-    (machine, keys): (&mut MachineRecord, &[MachineKeyState]),
+    machine: &MachineId,
     key_id: KeyId,
     replaced: Vec<KeyId>,
-) {
-    let rotation_owed_since = earliest_due(machine, keys);
-    machine.rotation_owed_since = rotation_owed_since;
-    let id = machine.id.clone();
-    context.audit(KeyEvent::KeyConfirmed { key_id, machine: id, replaced, rotation_owed_since });
-    context.state.put(machine);
+) -> Result<Option<Timestamp>, StateError> {
+    let rotation_owed_since = owed::update(context.state, machine)?;
+    context.audit(KeyEvent::KeyConfirmed { key_id, machine: machine.clone(), replaced, rotation_owed_since });
+    Ok(rotation_owed_since)
+}
+
+fn bring_into_use(context: &mut Context<'_>, confirmed: &mut StoredKey) -> Result<(), StateError> {
+    let StoredKey { key, history, .. } = confirmed;
+    // If somebody saw the key before it was confirmed, it must be replaced like any disclosed key.
+    key.state = if history.disclosed_at.is_some() { KeyState::Disclosed } else { KeyState::Active };
+    history.retired_at = None;
+    change_key(context.state, key.id, |stored| *stored = confirmed.clone())
 }
 
 fn was_replaced_by(key_id: KeyId, newer: KeyId) -> Refusal {
@@ -203,19 +195,6 @@ fn was_replaced_by(key_id: KeyId, newer: KeyId) -> Refusal {
         "key {key_id} was replaced by key {newer}, and cannot become the current key again. If the old key \
          still unlocks the volume, replace it by running `strongroom agent rotate` on that computer"
     ))
-}
-
-fn bring_into_use(context: &mut Context<'_>, confirmed: &mut MachineKeyState) {
-    let MachineKeyState { key, history } = confirmed;
-    // If somebody saw the key before it was confirmed, it must be replaced like any disclosed key.
-    key.state = if history.disclosed_at.is_some() { KeyState::Disclosed } else { KeyState::Active };
-    history.retired_at = None;
-    context.state.put(key);
-    if history.disclosed_at.is_some() {
-        context.state.put(history);
-    } else {
-        context.state.delete::<KeyHistory>(&history.key());
-    }
 }
 
 /// Retires keys on the evidence of a report, in two steps:
@@ -226,31 +205,31 @@ fn bring_into_use(context: &mut Context<'_>, confirmed: &mut MachineKeyState) {
 ///   caller sent that report.
 pub(crate) fn retire_by_report(
     context: &mut Context<'_>,
-    mut machine: MachineRecord,
+    id: &MachineId,
     edit: Option<&AccessEdit>,
-) -> Result<MachineRecord, StateError> {
+) -> Result<(), StateError> {
     if let Some(ObsoleteKeys { keys: gone, successor }) = edit.and_then(|edit| edit.history.as_ref()) {
-        let mut keys = keys_of(context.state, &machine.id)?;
-        retire(context, &mut keys, gone, *successor);
-        audit_confirmation(context, (&mut machine, &keys), *successor, gone.clone());
+        retire(context, &mut keys_of(context.state, id)?, gone, *successor)?;
+        audit_confirmation(context, id, *successor, gone.clone())?;
     }
     if edit.is_some_and(|edit| !edit.is_reporter()) {
-        return Ok(machine);
+        return Ok(());
     }
-    settle_by_volumes(context, machine, |key| may_retire(edit, key))
+    settle_by_volumes(context, id, |key| may_retire(edit, key))
 }
 
 fn settle_by_volumes(
     context: &mut Context<'_>,
-    mut machine: MachineRecord,
+    id: &MachineId,
     may_retire: impl Fn(&KeyRecord) -> bool,
-) -> Result<MachineRecord, StateError> {
+) -> Result<(), StateError> {
+    let machine = computers::required(context.state, id)?;
     if machine.rotation_owed_since.is_none() {
-        return Ok(machine);
+        return Ok(());
     }
-    let volumes = reported_volumes(context, &machine)?;
+    let volumes = reported_volumes(context, id)?;
     if volumes.iter().all(|volume| volume.recovery_keys.as_ref().is_none_or(Vec::is_empty)) {
-        return Ok(machine);
+        return Ok(());
     }
     let mut keys = keys_of(context.state, &machine.id)?;
     let all_listed = volumes.iter().all(|volume| volume.recovery_keys.is_some());
@@ -270,16 +249,16 @@ fn settle_by_volumes(
         let Some((index, newest)) = listed.max_by_key(|(_, stored)| stored.key.position) else { continue };
         let newest = newest.clone();
         let replaced = replaced_keys(&newest, (&machine, &keys), volume, is_gone);
-        retire(context, &mut keys, &replaced, newest.key.id);
+        retire(context, &mut keys, &replaced, newest.key.id)?;
         if replaced.is_empty() {
             continue;
         }
         if newest.is_unconfirmed() {
-            bring_into_use(context, &mut keys[index]);
+            bring_into_use(context, &mut keys[index])?;
         }
-        audit_confirmation(context, (&mut machine, &keys), newest.key.id, replaced);
+        audit_confirmation(context, id, newest.key.id, replaced)?;
     }
-    Ok(machine)
+    Ok(())
 }
 
 /// Whether both ids name one volume. The agent changes `removable-GUID` to `data-GUID` when a drive turns out to be
@@ -293,8 +272,8 @@ fn is_same_volume(one: &VolumeId, other: &VolumeId) -> bool {
 /// A volume name from a directory does not say which volume is meant. A key under such a name counts as a key of this
 /// volume in two cases: its rotation is due, and could otherwise never finish; or it can belong to no other volume.
 fn replaced_keys(
-    confirmed: &MachineKeyState,
-    (machine, keys): (&MachineRecord, &[MachineKeyState]),
+    confirmed: &StoredKey,
+    (machine, keys): (&Computer, &[StoredKey]),
     volume: &VolumeId,
     is_retirable: impl Fn(&KeyRecord) -> bool,
 ) -> Vec<KeyId> {
@@ -304,7 +283,7 @@ fn replaced_keys(
         older().map(|other| &other.key.volume).filter(|volume| volume.is_of_directory());
     let is_only_volume = !has_key_under_this_name
         && directory_volumes.next().is_some_and(|first| directory_volumes.all(|other| other.is_same(first)));
-    let is_of_volume = |other: &MachineKeyState| {
+    let is_of_volume = |other: &StoredKey| {
         is_same_volume(&other.key.volume, volume)
             || (other.key.volume.is_of_directory() && (other.owes_since(machine).is_some() || is_only_volume))
     };
@@ -315,11 +294,16 @@ fn replaced_keys(
 }
 
 /// Retires the `replaced` keys in favour of `successor`, both in the state and in `keys`.
-fn retire(context: &mut Context<'_>, keys: &mut [MachineKeyState], replaced: &[KeyId], successor: KeyId) {
-    for MachineKeyState { key, history } in keys.iter_mut().filter(|old| replaced.contains(&old.key.id)) {
-        history.retired_at.get_or_insert(context.at);
-        (key.state, history.replaced_by) = (KeyState::Retired, Some(successor));
-        context.state.put(history);
-        context.state.put(key);
+fn retire(
+    context: &mut Context<'_>,
+    keys: &mut [StoredKey],
+    replaced: &[KeyId],
+    successor: KeyId,
+) -> Result<(), StateError> {
+    for old in keys.iter_mut().filter(|old| replaced.contains(&old.key.id)) {
+        old.history.retired_at.get_or_insert(context.at);
+        (old.key.state, old.history.replaced_by) = (KeyState::Retired, Some(successor));
+        change_key(context.state, old.key.id, |stored| *stored = old.clone())?;
     }
+    Ok(())
 }

@@ -4,12 +4,11 @@ use strongroom_values::ids::{MachineId, RequestId};
 
 use super::plan::Candidate;
 use super::{SourceLink, is_withheld};
+use crate::computers::access::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
 use crate::computers::devices::enrolled::has_no_device;
 use crate::computers::names::NamedMachine;
-use crate::computers::row::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
-use crate::computers::{self, Computer, source_ids_of, stated_ids_of};
+use crate::computers::{self, Access, first_keys_of, source_ids_of, stated_ids_of};
 use crate::keys::past::KeyPast;
-use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::{Rows, StateError};
@@ -99,11 +98,11 @@ impl SourceLink {
         if holder.as_ref() == Some(&id) && !self.source.is_source_number() {
             return Ok(None);
         }
-        let former = computers::shared_access(rows, &id)?.map_or(0, |access| access.former_ids.len());
+        let former = computers::machine(rows, &id)?.map_or(0, |computer| computer.access.former_ids.len());
         let takes_id =
             is_known && former < FORMER_IDS_MAX && source_ids_of(rows, &id)?.len() < SOURCE_IDS_MAX;
         let Some(holder) = holder else { return Ok(takes_id.then_some(LinkChange::Id(None))) };
-        let access = computers::access(rows, &holder)?.unwrap_or_else(|| Computer::none(holder.clone()));
+        let access = computers::access(rows, &holder)?.unwrap_or_else(|| Access::none(holder.clone()));
         let has_id = access.former_ids.iter().any(|former| former.has_host_of(&self.source));
         let is_only_imported = holder != id && access.life.loss.is_none() && has_no_device(rows, &holder)?;
         let is_only_id =

@@ -7,17 +7,18 @@ use strongroom_values::ids::{MachineId, RequestId};
 use super::facts::FACTS_PER_ROW_MAX;
 use super::{LinkChange, SourceLink};
 use crate::callers::roles;
-use crate::computers::edit::edit_id;
+use crate::computers::access::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
+use crate::computers::edit::edit;
 use crate::computers::listings::{DeviceFact, Stated};
 use crate::computers::names::{MachineName, aliases};
-use crate::computers::row::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
-use crate::computers::{self, Computer, MACHINES_PER_ENTRY_MAX, access_of, source_ids_of, stated_ids_of};
+use crate::computers::{
+    self, Access, MACHINES_PER_ENTRY_MAX, access_of, first_keys_of, keys_of, source_ids_of, stated_ids_of,
+};
 use crate::context::{ApplyError, Context, check_count};
 use crate::filing::refile::{self, REFILED_PER_ENTRY_MAX};
 use crate::import_log::limit::ChangePermit;
 use crate::import_log::{self, is_importer};
 use crate::keys::past::{Joined, KeyPast};
-use crate::keys::rotation::{first_keys_of, keys_of};
 use crate::keys::sealer::KeyPlace;
 use crate::keys::sources::{CLAIMS_MAX, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
@@ -45,7 +46,7 @@ pub(crate) fn apply(
         if fact.is_news(context.state, context.request)? {
             let listings = access_of(context, machine)?
                 .listings_with(context.state, Stated::by(context.request, listing.clone()))?;
-            edit_id(context, machine, |access| access.listings = listings)?;
+            edit(context, machine, |access| access.listings = listings)?;
         }
     }
     refile::for_each(&uncontested(context, links)?, |link| store(context, link))?;
@@ -81,7 +82,7 @@ fn store(context: &mut Context<'_>, link: &SourceLink) -> Result<(), ApplyError>
     let joined = |at| Some(Joined { source: link.source.clone(), at, has_left: false });
     match change {
         LinkChange::Restated => {
-            return Ok(edit_id(context, &id, |access| note_import(access, &link.source, import))?);
+            return Ok(edit(context, &id, |access| note_import(access, &link.source, import))?);
         }
         LinkChange::Followed(keys) => {
             return Ok(edit_pasts(context, &keys, |key, past| past.joined = joined(key.escrowed_at))?);
@@ -94,7 +95,7 @@ fn store(context: &mut Context<'_>, link: &SourceLink) -> Result<(), ApplyError>
                 Detached::Done => {}
             }
             if !first_keys_of(context.state, &before, 1)?.is_empty() {
-                edit_id(context, &before, |access| note_import(access, &link.source, None))?;
+                edit(context, &before, |access| note_import(access, &link.source, None))?;
             }
             // The id's keys are stored under the id itself again. The second pass moves them to the row's computer.
             return store(context, link);
@@ -122,7 +123,7 @@ fn store(context: &mut Context<'_>, link: &SourceLink) -> Result<(), ApplyError>
     }
     forget_unused_ids(context, &id)?;
     let mut has_room = false;
-    edit_id(context, &id, |access| {
+    edit(context, &id, |access| {
         access.former_ids.retain(|former_id| !former_id.has_host_of(&link.source));
         has_room = access.former_ids.len() < FORMER_IDS_MAX;
         if has_room {
@@ -141,7 +142,7 @@ fn store(context: &mut Context<'_>, link: &SourceLink) -> Result<(), ApplyError>
 }
 
 /// Adds `import` to the imports that support the id `source`, up to [`CLAIMS_MAX`].
-fn note_import(computer: &mut Computer, source: &MachineId, import: Option<RequestId>) {
+fn note_import(computer: &mut Access, source: &MachineId, import: Option<RequestId>) {
     let stored_id = computer.source_imports.keys().find(|stored_id| stored_id.has_host_of(source));
     let imports = computer.source_imports.entry(stored_id.unwrap_or(source).clone()).or_default();
     imports.extend(import.filter(|import| imports.len() < CLAIMS_MAX && !imports.contains(import)));
@@ -176,7 +177,7 @@ pub(crate) fn undo(
             Some(Detached::Waits) => return Ok(false),
             Some(Detached::Done) => {}
             Some(Detached::Never) | None => {
-                edit_id(context, machine, |access| drop(access.source_imports.insert(source, imports)))?;
+                edit(context, machine, |access| drop(access.source_imports.insert(source, imports)))?;
             }
         }
     }
@@ -246,18 +247,18 @@ fn forget_unused_ids(context: &mut Context<'_>, machine: &MachineId) -> Result<(
     for key in first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX)? {
         used.extend(KeyPast::of(context.state, key.id)?.joined.map(|joined| joined.source));
     }
-    edit_id(context, machine, |access| {
+    edit(context, machine, |access| {
         access.source_imports.retain(|id, _| used.iter().any(|used_id| used_id.has_host_of(id)))
     })
 }
 
 fn drop_id(context: &mut Context<'_>, machine: &MachineId, source: &MachineId) -> Result<(), StateError> {
     free_id(context, machine, source)?;
-    edit_id(context, machine, |access| access.source_imports.retain(|id, _| !id.has_host_of(source)))
+    edit(context, machine, |access| access.source_imports.retain(|id, _| !id.has_host_of(source)))
 }
 
 /// Stops `source` from resolving to `machine`. Unlike after [`drop_id`], an undo still finds the keys that it matched.
 fn free_id(context: &mut Context<'_>, machine: &MachineId, source: &MachineId) -> Result<(), StateError> {
     aliases::alias_rows(machine, source).for_each(|row| context.state.delete::<MachineName>(&row.key()));
-    edit_id(context, machine, |access| access.former_ids.retain(|id| !id.has_host_of(source)))
+    edit(context, machine, |access| access.former_ids.retain(|id| !id.has_host_of(source)))
 }

@@ -6,7 +6,7 @@ use strongroom_values::ids::{MachineId, RequestId};
 use super::{RowDetails, SourceLink};
 use crate::computers::listings::{DeviceFact, Link, Listing, Stated};
 use crate::computers::names::resolve;
-use crate::computers::{Computer, MachineRecord};
+use crate::computers::{Access, Computer};
 use crate::import_log::ImportLog;
 use crate::state::{Rows, RowsExt as _, StateError};
 
@@ -17,8 +17,8 @@ pub(crate) const FACTS_PER_ROW_MAX: usize = 3;
 impl DeviceFact {
     /// Whether the fact's computer exists, and its listings would change if `import` stated this one.
     pub(crate) fn is_news(&self, rows: &dyn Rows, import: RequestId) -> Result<bool, StateError> {
-        let (Self(machine, listing), computer) = (self, Computer::read(rows, &self.0)?);
-        Ok(rows.shared::<MachineRecord>(&machine.row_key())?.is_some()
+        let (Self(machine, listing), computer) = (self, Access::read(rows, &self.0)?);
+        Ok(rows.shared::<Computer>(&machine.row_key())?.is_some()
             && computer.listings_with(rows, Stated::by(import, listing.clone()))? != computer.listings)
     }
 }

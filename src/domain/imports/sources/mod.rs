@@ -41,7 +41,7 @@ pub(crate) use self::change::LinkChange;
 use crate::computers;
 use crate::computers::names::labels::MachineLabel;
 use crate::computers::names::{NamedMachine, machines_of_host, resolve};
-use crate::keys::{self, KeyRecord};
+use crate::keys::KeyRecord;
 use crate::state::{Rows, StateError};
 
 /// An imported row that has its source's ID for the computer.
@@ -107,7 +107,7 @@ impl SourceLink {
     }
 
     fn stored_key(&self, rows: &dyn Rows) -> Result<Option<KeyRecord>, StateError> {
-        Ok(self.key.map(|id| keys::key(rows, id)).transpose()?.flatten())
+        Ok(self.key.map(|id| computers::key(rows, id)).transpose()?.flatten())
     }
 
     /// The known computer that the source ID means now. This may be a record stored under the ID itself.

@@ -2,15 +2,14 @@
 //! learns from the row.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use strongroom_values::ids::{MachineId, RequestId};
 
 use super::listings::Listings;
 use super::{LinkChange, RowDetails, SourceLink, is_withheld};
+use crate::computers::Access;
 use crate::computers::listings::{DeviceFact, Link, Listing};
 use crate::computers::names::NamedMachine;
-use crate::computers::{self, Computer};
 use crate::import_log::undos::undone_among;
 use crate::keys::sources::KeySources;
 use crate::state::{Rows, StateError};
@@ -42,7 +41,7 @@ pub struct LinkPlan {
 
 /// The stored rows of a computer that the row may belong to. They are empty if the computer is new.
 pub(super) struct Candidate {
-    access: Arc<Computer>,
+    access: Access,
     /// Of the imports that have listed Entra devices for the computer, those that were undone.
     undone: BTreeSet<RequestId>,
 }
@@ -203,7 +202,7 @@ impl SourceLink {
 
 impl Candidate {
     pub fn read(rows: &dyn Rows, id: MachineId) -> Result<Self, StateError> {
-        let access = computers::shared_access(rows, &id)?.unwrap_or_else(|| Computer::none(id).into());
+        let access = Access::read(rows, &id)?;
         let undone = undone_among(rows, access.listings.iter().flat_map(|listing| &listing.imports))?;
         Ok(Self { access, undone })
     }

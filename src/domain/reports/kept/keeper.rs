@@ -2,7 +2,7 @@
 //! recheck time. All machines are counted again after a start, after a change of the rules, and if too many changes
 //! have piled up.
 //!
-//! The steps can do that count themselves, but they look up each key by its id. For a large fleet a pass over the tables is
+//! The steps can do that count themselves, but they look up each row by its key. For a large fleet a pass over the tables is
 //! several times as fast, so the caller may [feed](CensusKeeper::begin_pass) one in.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,9 +14,8 @@ use strongroom_values::ids::{LogPosition, Timestamp};
 use super::entry::NewEntry;
 use super::{ChangedRows, KeptCensus};
 use crate::compliance::{self, ReportRules};
-use crate::computers::MachineRecord;
+use crate::computers::Computer;
 use crate::enrolment::RevokedKeys;
-use crate::keys::KeyRecord;
 use crate::policy;
 use crate::reports::{Bundle, MachineQuery};
 use crate::state::{Rows, RowsExt as _, StateError};
@@ -25,7 +24,7 @@ use crate::state::{Rows, RowsExt as _, StateError};
 pub const STEP_MACHINES: usize = 128;
 /// A step reads no further machine once it has this many keys. A script may have given one machine thousands.
 const STEP_KEYS: usize = 4_096;
-/// Most machines and keys that wait. Beyond that, all machines are counted again.
+/// Most machines that wait. Beyond that, all machines are counted again.
 const WAITING_MAX: usize = 131_072;
 /// If the clock goes back by more than this, all machines are counted again. After a smaller jump, the census waits for
 /// the clock to catch up.
@@ -37,8 +36,7 @@ pub struct CensusKeeper {
     census: Arc<KeptCensus>,
     /// The row keys of machines that must be read again.
     machines: BTreeSet<Vec<u8>>,
-    /// The ids of changed keys, whose machines are not known yet.
-    keys: BTreeSet<[u8; 16]>,
+
     recount: Recount,
     /// The versions of both policies, and the number of revoked enrolment keys, when the rules were last read.
     rule_versions: (u64, u64, usize),
@@ -78,7 +76,7 @@ impl CensusKeeper {
     /// About how many machines must be read until the census is current.
     pub fn backlog(&self) -> usize {
         let recounted = if self.recount == Recount::Done { 0 } else { self.census.machines() };
-        self.machines.len().max(self.keys.len()) + recounted
+        self.machines.len() + recounted
     }
 
     /// How often a machine has changed so far. A count of all machines changes each of them.
@@ -86,21 +84,21 @@ impl CensusKeeper {
         self.changes
     }
 
-    /// How many machines and keys have been queued so far. Changes that were too many to list count as a full queue.
+    /// How many machines have been queued so far. Changes that were too many to list count as a full queue.
     pub fn noted(&self) -> u64 {
         self.noted
     }
 
     /// Takes the changes since the last call.
     pub fn note(&mut self, changed: &ChangedRows) {
-        let before = self.machines.len() + self.keys.len();
+        let before = self.machines.len();
         for id in changed.machines() {
             if !self.machines.contains(id) {
                 self.machines.insert(id.to_vec());
             }
         }
-        self.keys.extend(changed.keys());
-        let waiting = self.machines.len() + self.keys.len();
+
+        let waiting = self.machines.len();
         self.noted += if changed.is_listed { waiting - before } else { WAITING_MAX } as u64;
         if !changed.is_listed || waiting > WAITING_MAX {
             self.count_again();
@@ -150,12 +148,12 @@ impl CensusKeeper {
     }
 
     fn is_done(&self) -> bool {
-        self.recount == Recount::Done && self.machines.is_empty() && self.keys.is_empty()
+        self.recount == Recount::Done && self.machines.is_empty()
     }
 
     /// Drops the waiting work, and counts all machines again.
     pub fn count_again(&mut self) {
-        (self.recount, self.counted_to, self.machines, self.keys) = Default::default();
+        (self.recount, self.counted_to, self.machines) = Default::default();
     }
 
     fn read(&mut self, rows: &dyn Rows, now: Timestamp) -> Result<(), StateError> {
@@ -170,7 +168,7 @@ impl CensusKeeper {
         }
         self.read_changed(rows)?;
         if self.recount != Recount::Done {
-            let next: Vec<MachineRecord> = rows.rows(&[], Some(&self.counted_to), STEP_MACHINES)?;
+            let next: Vec<Computer> = rows.rows(&[], Some(&self.counted_to), STEP_MACHINES)?;
             let (count, mut next) = (next.len(), next.into_iter());
             let bundles = read_bundles(rows, || Ok(next.next()))?;
             self.count_next(&bundles, count < STEP_MACHINES && bundles.len() == count);
@@ -199,13 +197,9 @@ impl CensusKeeper {
     }
 
     fn read_changed(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
-        for id in std::iter::from_fn(|| self.keys.pop_first()).take(STEP_MACHINES) {
-            self.machines.extend(rows.row::<KeyRecord>(&id)?.map(|key| key.machine.row_key()));
-        }
-        // With all keys known first, a machine is read only once.
-        let (count, mut ids) = (if self.keys.is_empty() { STEP_MACHINES } else { 0 }, Vec::new());
+        let mut ids = Vec::new();
         let bundles = read_bundles(rows, || {
-            while let Some(id) = (ids.len() < count).then(|| self.machines.pop_first()).flatten() {
+            while let Some(id) = (ids.len() < STEP_MACHINES).then(|| self.machines.pop_first()).flatten() {
                 let machine = rows.row(&id)?;
                 ids.push(id);
                 if machine.is_some() {
@@ -245,7 +239,7 @@ impl CensusKeeper {
 /// Reads the `next` machines, until there is none or they have [`STEP_KEYS`].
 fn read_bundles(
     rows: &dyn Rows,
-    mut next: impl FnMut() -> Result<Option<MachineRecord>, StateError>,
+    mut next: impl FnMut() -> Result<Option<Computer>, StateError>,
 ) -> Result<Vec<Bundle>, StateError> {
     let (mut bundles, mut keys) = (Vec::new(), 0);
     while keys < STEP_KEYS

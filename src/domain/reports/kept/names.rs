@@ -4,7 +4,7 @@
 use strongroom_values::ids::MachineId;
 
 use super::needle::fold;
-use crate::computers::{self, Computer};
+use crate::computers::Access;
 use crate::reports::bundle::Bundle;
 use crate::state::{Rows, StateError};
 
@@ -13,26 +13,21 @@ const LINE_MAX_BYTES: usize = 1_024;
 
 /// The id of a machine, its serial number, and its other names, the newest first.
 pub(crate) fn searched_names(rows: &dyn Rows, id: &MachineId) -> Result<Vec<String>, StateError> {
-    let access = computers::access(rows, id)?;
-    Ok(names(id, access.as_ref()).into_iter().map(str::to_owned).collect())
+    Ok(names(&Access::read(rows, id)?).map(str::to_owned).collect())
 }
 
 /// The folded names of a machine, and its folded users. Each has a space before and after it.
 pub(crate) fn search_lines(bundle: &Bundle) -> [Vec<u8>; 2] {
-    let Bundle { machine, access, .. } = bundle;
-    let users = machine.user_names(access.as_ref());
+    let access = &bundle.machine.access;
+    let users = access.user_names();
     // A SID is found only if it is typed in full.
     let users = users.iter().rev().filter(|user| !user.is_sid()).map(|user| user.name());
-    [line(names(&machine.id, access.as_ref())), line(users)]
+    [line(names(access)), line(users)]
 }
 
-fn names<'a>(id: &'a MachineId, access: Option<&'a Computer>) -> Vec<&'a str> {
-    let mut names = vec![id.as_str()];
-    if let Some(access) = access {
-        names.extend(access.serial.as_ref().map(MachineId::as_str));
-        names.extend(access.names.iter().rev().map(String::as_str));
-    }
-    names
+fn names(access: &Access) -> impl Iterator<Item = &str> {
+    let ids = [&access.machine].into_iter().chain(&access.serial).map(MachineId::as_str);
+    ids.chain(access.names.iter().rev().map(String::as_str))
 }
 
 fn line<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<u8> {

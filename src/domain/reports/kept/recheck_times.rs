@@ -8,6 +8,7 @@ use strongroom_values::tally::DAY_MS;
 
 use crate::compliance::ReportRules;
 use crate::compliance::rules::Periods;
+use crate::computers::Computer;
 use crate::computers::devices::agent_record::AgentRecord;
 use crate::computers::exemption::Exemption;
 use crate::computers::keys::counts_as_clone_until;
@@ -17,7 +18,8 @@ use crate::reports::Bundle;
 
 /// The times, in any order.
 pub(super) fn recheck_times(bundle: &Bundle, rules: &ReportRules) -> Vec<Timestamp> {
-    let Bundle { machine, access, contact, exemption, keys, changes, agent, past, .. } = bundle;
+    let Bundle { machine, contact, exemption, keys, changes, past } = bundle;
+    let Computer { access, agent, .. } = machine;
     let mut times = vec![machine.first_seen];
     rules.periods.iter().for_each(|periods| add_ends_of_periods(bundle, *periods, &mut times));
     times.extend(&rules.changes);
@@ -34,11 +36,10 @@ pub(super) fn recheck_times(bundle: &Bundle, rules: &ReportRules) -> Vec<Timesta
         times.extend([known.key.escrowed_at].iter().chain(&known.history.retired_at));
     }
     exemption.iter().for_each(|exemption| add_times_of_exemption(exemption, &mut times));
-    if let Some(access) = access {
-        times.extend(access.life.retirements.iter().flat_map(|old| [old.since].into_iter().chain(old.until)));
-        times.extend(access.used_again.iter().map(|(_, heard)| counts_as_clone_until(*heard)));
-        times.extend(rules.revoked_keys.revoked_at(access.sender));
-    }
+
+    times.extend(access.life.retirements.iter().flat_map(|old| [old.since].into_iter().chain(old.until)));
+    times.extend(access.used_again.iter().map(|(_, heard)| counts_as_clone_until(*heard)));
+    times.extend(rules.revoked_keys.revoked_at(access.sender));
     for FormerFact { kind, until, fact, .. } in &past.0 {
         times.extend((*kind != FactKind::Users).then_some(*until));
         match fact {
@@ -55,7 +56,8 @@ pub(super) fn recheck_times(bundle: &Bundle, rules: &ReportRules) -> Vec<Timesta
 
 /// Adds the times that depend on the policy.
 fn add_ends_of_periods(bundle: &Bundle, periods: Periods, times: &mut Vec<Timestamp>) {
-    let Bundle { machine, contact, compliance, changes, agent, past, .. } = bundle;
+    let Bundle { machine, contact, changes, past, .. } = bundle;
+    let Computer { report: compliance, agent, .. } = machine;
     let after = |at: Timestamp, days: u32| Timestamp(at.0.saturating_add(u64::from(days) * DAY_MS));
     let longer_than = |at: Timestamp, days: u32| Timestamp(after(at, days).0.saturating_add(1));
     let stale = |at| longer_than(at, periods.stale_days);

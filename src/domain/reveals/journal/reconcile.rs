@@ -33,7 +33,7 @@ use crate::reveals::record::{self, EarlierReveal};
 use crate::reveals::{Reveal, RevealEvent, Revealed, approval};
 use crate::state::rows::number_key;
 use crate::state::{RowsExt as _, StateError, StateExt as _};
-use crate::{cluster, keys};
+use crate::{cluster, computers};
 
 /// Records an entry of a journal, which is of this cluster or of one that it has replaced. Returns the sequence of its
 /// audit record: `None` for a denial if the same request was committed and denied as well.
@@ -154,13 +154,15 @@ fn record_reveal(
         // If the id has gone to another secret since, the node may have shown a key that is now one of its rivals.
         let is_refiled = sources.refiled_at > reveal.knowledge.position.index;
         for id in [reveal.key_id].into_iter().chain(sources.rivals.into_iter().filter(|_| is_refiled)) {
-            keys::key(context.state, id)?.map(|key| copies::disclose(context, &key, shown_at)).transpose()?;
+            computers::key(context.state, id)?
+                .map(|key| copies::disclose(context, &key, shown_at))
+                .transpose()?;
         }
         // Reveals of a replaced cluster are not counted, or an old node could use up the limits and block everybody's
         // reveals.
         if is_of_this_cluster && is_single {
             record::count(context, &reveal.by, shown_at)?;
-            if let Some(key) = keys::key(context.state, reveal.key_id)? {
+            if let Some(key) = computers::key(context.state, reveal.key_id)? {
                 agents::note_reveal(context, &key, shown_at)?;
             }
         }

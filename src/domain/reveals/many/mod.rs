@@ -31,16 +31,16 @@ use crate::callers::source::Source;
 use crate::computers::names::labels::NAMES_MAX;
 use crate::computers::need::opened_by;
 use crate::computers::scope::Members;
+use crate::computers::{self, key_of, recent_keys_of};
+use crate::keys::KeyRecord;
 use crate::keys::past::KeyPast;
-use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::KeySources;
-use crate::keys::{self, KeyRecord};
 use crate::people::setup;
+use crate::policy;
 use crate::policy::approval_patterns::ApprovalPatterns;
 use crate::policy::document::Policy;
 use crate::policy::reason::check_reason;
-use crate::state::{Rows, RowsExt as _, StateError};
-use crate::{computers, policy};
+use crate::state::{Rows, StateError};
 
 /// Most computers that one command adds to a list.
 pub const ASKED_PER_ENTRY_MAX: usize = 2_000;
@@ -147,7 +147,7 @@ impl Page {
     /// Leaves out the keys that boot media cannot use. They are then neither revealed nor rotated.
     pub fn fit_to_boot_media(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         for id in std::mem::take(&mut self.keys) {
-            let key: KeyRecord = rows.required(&id.row_key())?;
+            let key = key_of(rows, id)?.key;
             if is_for_boot_media(key.kind, id) {
                 self.keys.push(id);
             } else {
@@ -362,7 +362,7 @@ impl ManyRequest {
         let check = GrantCheck { many: self, policy, demands: ApprovalPatterns::of(policy), members };
         let mut covered = Vec::new();
         for id in ids {
-            match keys::key(rows, *id)? {
+            match computers::key(rows, *id)? {
                 Some(key) if is_current(rows, &key)? && check.omission(rows, &key)?.is_none() => {
                     covered.push(key)
                 }

@@ -5,9 +5,9 @@ use strongroom_values::limits::UNIT_MAX_BYTES;
 
 use crate::computers::names::find_by_name;
 use crate::computers::scope::Members;
-use crate::computers::{self, MachineRecord};
+use crate::computers::{self, Computer};
 use crate::policy::document::Policy;
-use crate::policy::patterns::{PatternSet, PatternTargets, is_of_people};
+use crate::policy::patterns::{PatternSet, is_of_people};
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Computers that one step of a search reads. Writes to the database wait during a step.
@@ -57,17 +57,16 @@ impl Filter {
         after: Option<&MachineId>,
     ) -> Result<(Vec<MachineId>, Option<MachineId>), StateError> {
         let after = after.map(MachineId::row_key);
-        let batch: Vec<MachineRecord> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
+        let batch: Vec<Computer> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
         let next = batch.get(STEP_MACHINES - 1).map(|last| last.id.clone());
         let mut found = Vec::new();
-        for MachineRecord { id, .. } in batch {
-            let (imported, access) = (computers::inventory(rows, &id)?, computers::access(rows, &id)?);
-            let targets = PatternTargets::without_reports(&id, imported.as_ref(), access.as_ref());
-            if access.is_none_or(|access| access.life.retirement().is_none())
+        for computer in batch {
+            let targets = computer.targets();
+            if computer.access.life.retirement().is_none()
                 && (!self.members.is_limited() || self.members.matches(&targets))
                 && self.patterns.iter().all(|pattern| pattern.matches(&targets))
             {
-                found.push(id);
+                found.push(computer.id);
             }
         }
         Ok((found, next))
@@ -83,7 +82,7 @@ pub fn named(rows: &dyn Rows, members: &Members, name: &str) -> Result<Option<Ma
     }
     let mut found = Vec::new();
     for id in find_by_name(&scoped, &name)? {
-        found.extend(computers::machine(&scoped, &id)?.map(|machine| machine.id));
+        found.extend(computers::machine(&scoped, &id)?.map(|machine| machine.id.clone()));
     }
     Ok(found.pop().filter(|_| found.is_empty()))
 }

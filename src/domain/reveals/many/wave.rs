@@ -8,7 +8,7 @@ use strongroom_values::ids::{Identity, MachineId, RequestId, Timestamp};
 use strongroom_values::tally::{DAY_MS, Slots};
 
 use crate::callers::denial::{Denial, Limit};
-use crate::computers::MachineRecord;
+use crate::computers::Computer;
 use crate::computers::scope::Members;
 use crate::reveals::decide::{RevealGrounds, check_limits};
 use crate::reveals::tallies::RevealTally;
@@ -67,7 +67,7 @@ pub fn count_rotations(
     after: Option<&MachineId>,
 ) -> Result<(u64, Option<MachineId>), StateError> {
     let after = after.map(MachineId::row_key);
-    let batch: Vec<MachineRecord> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
+    let batch: Vec<Computer> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
     let due = batch.iter().filter(|machine| machine.rotation_owed_since.is_some()).count();
     Ok((due as u64, batch.get(STEP_MACHINES - 1).map(|last| last.id.clone())))
 }

@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use strongroom_values::ids::{KeyId, MachineId, Timestamp, UserName};
 
 use super::machines::find_machine;
-use crate::computers::access_of;
-use crate::computers::edit::edit_id;
+use crate::computers::edit::edit;
+use crate::computers::{self, access_of};
 use crate::context::Context;
-use crate::keys;
 use crate::people::UserNames;
 use crate::state::StateError;
 use crate::state::keyed::KeyedRow as _;
@@ -23,14 +22,14 @@ pub(super) fn end(
     lost: &Assignment,
 ) -> Result<bool, StateError> {
     // A rename or a move may be lost too, so the keys say more than the name.
-    let mut machines = BTreeSet::from_iter(find_machine(context, name)?.map(|machine| machine.id));
+    let mut machines = BTreeSet::from_iter(find_machine(context, name)?.map(|machine| machine.id.clone()));
     for tie in &lost.ties {
-        machines.extend(keys::key(context.state, tie.key)?.map(|key| key.machine));
+        machines.extend(computers::key(context.state, tie.key)?.map(|key| key.machine));
     }
     let (now, mut has_changed) = (context.at, false);
     let names = UserNames::in_force(context.state, &lost.user)?;
     for machine in machines {
-        edit_id(context, &machine, |access| {
+        edit(context, &machine, |access| {
             let before = access.assignments.clone();
             // A source may have named the person again under another of their names.
             let mut lost = lost.clone();
@@ -58,7 +57,8 @@ pub(super) fn resume(
     else {
         return Ok(false);
     };
-    let Some(key) = ties.iter().find_map(|key| keys::key(context.state, *key).transpose()).transpose()?
+    let Some(key) =
+        ties.iter().find_map(|key| computers::key(context.state, *key).transpose()).transpose()?
     else {
         return Ok(false);
     };
@@ -68,6 +68,6 @@ pub(super) fn resume(
             (tie.confirmed_at, has_changed) = (context.at.max(Timestamp(suspension.at.0 + 1)), true);
         }
     }
-    edit_id(context, &key.machine, |access| access.assignments = assignments)?;
+    edit(context, &key.machine, |access| access.assignments = assignments)?;
     Ok(has_changed)
 }

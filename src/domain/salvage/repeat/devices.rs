@@ -7,6 +7,7 @@ use data_encoding::HEXLOWER;
 use strongroom_values::ids::{DeviceId, EnrolmentKeyId, MachineId, Timestamp};
 
 use super::machines;
+use crate::access;
 use crate::computers::devices::TrustLevel;
 use crate::computers::devices::callers::proofs_since;
 use crate::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
@@ -15,7 +16,6 @@ use crate::enrolment::commands::{namesakes, revoke_device};
 use crate::enrolment::{self, EnrolmentEvent};
 use crate::salvage::decisions::Cost;
 use crate::state::{Row as _, RowsExt as _, StateError, StateExt as _};
-use crate::{access, computers};
 
 /// Stores `device`, which the source had at the time `at`, alongside any other devices with the same name.
 pub(super) fn enrol(
@@ -35,7 +35,7 @@ pub(super) fn enrol(
     }
     let enrolled_at = device.enrolled_at.min(at);
     let machine = machines::find_machine(context, &device.machine)?;
-    let access = machine.map(|machine| computers::access(context.state, &machine.id)).transpose()?.flatten();
+    let access = machine.as_ref().map(|machine| &machine.access);
     // A device that has checked in before but has no enrolment was released since. Storing it would restore its trust
     // level.
     if access.is_some_and(|access| access.device(device.id()).is_some()) {
@@ -97,7 +97,7 @@ pub(super) fn reject(
     device: DeviceId,
 ) -> Result<(), ApplyError> {
     let Some(machine) = machines::find_machine(context, name)? else { return Ok(()) };
-    if computers::access(context.state, &machine.id)?.is_some_and(|access| access.device(device).is_some()) {
+    if machine.access.device(device).is_some() {
         access::commands::set_trust_level(context, &machine, device, TrustLevel::Rejected)?;
     }
     Ok(())

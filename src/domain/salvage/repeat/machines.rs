@@ -2,6 +2,7 @@
 //! [the computer has been stored](store).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp};
 use strongroom_values::key_state::KeyState;
@@ -9,18 +10,17 @@ use strongroom_values::limits::{TEXT_MAX_BYTES, check_text};
 use strongroom_values::sealed::Fingerprint;
 
 use crate::audit::decisions::Subject;
-use crate::computers::edit::{AccessEdit, edit, edit_id};
+use crate::computers::edit::{AccessEdit, edit};
 use crate::computers::keys::in_use;
 use crate::computers::life::{self, Loss, RetiredBy};
 use crate::computers::names::{find_by_name, resolve};
-use crate::computers::{self, Computer, ComputerEvent, MachineRecord, access_of, basics};
+use crate::computers::{self, Computer, ComputerEvent, access_of, basics, first_keys_of};
 use crate::context::{ApplyError, Context};
 use crate::filing::refile::{self, Verdict};
 use crate::filing::{copies, misfiled};
 use crate::keys::past::KeyPast;
-use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{self, KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::policy::reason::check_reason;
 use crate::salvage::needs::AwaitedPast;
 use crate::salvage::{Change, LostChange};
@@ -31,7 +31,7 @@ use crate::state::{StateError, StateExt as _};
 pub(super) fn find_machine(
     context: &Context<'_>,
     name: &MachineId,
-) -> Result<Option<MachineRecord>, StateError> {
+) -> Result<Option<Arc<Computer>>, StateError> {
     computers::machine(context.state, &resolve(context.state, name, "")?.id())
 }
 
@@ -62,7 +62,7 @@ pub(super) fn under_new_id(
         return Ok(None);
     }
     // If the backup lacked the computer, the cluster first saw it only after the change.
-    let is_same_machine = |record: &MachineRecord| {
+    let is_same_machine = |record: &Arc<Computer>| {
         record.first_seen == first_seen || (holder.is_none() && record.first_seen > lost.at)
     };
     let mut found = Vec::new();
@@ -77,7 +77,7 @@ pub(super) fn under_new_id(
         Change::MachinePast { machine, .. }
         | Change::AssignmentEnded { machine, .. }
         | Change::MachineLost { machine, .. }
-        | Change::MachineRetired { machine, .. } => *machine = new.id,
+        | Change::MachineRetired { machine, .. } => *machine = new.id.clone(),
         _ => {}
     }
     Ok(Some(renamed))
@@ -104,7 +104,7 @@ pub(super) fn store(
         return Ok(false);
     }
     let id = basics::resolve_and_note(context, name, "")?;
-    basics::note_machine(context, None, &id)?;
+    basics::add_if_new(context, &id, context.at)?;
     Ok(basics::note_domain(context, &id, domain).map(|()| true)?)
 }
 
@@ -112,7 +112,7 @@ pub(super) fn store(
 pub(super) fn disclose(context: &mut Context<'_>, keys: &[KeyId], at: Timestamp) -> Result<bool, StateError> {
     let mut has_changed = false;
     for id in keys {
-        if let Some(key) = keys::key(context.state, *id)?.filter(|key| key.state == KeyState::Active) {
+        if let Some(key) = computers::key(context.state, *id)?.filter(|key| key.state == KeyState::Active) {
             copies::disclose(context, &key, at)?;
             has_changed = true;
         }
@@ -128,12 +128,17 @@ pub(super) fn mark_lost(context: &mut Context<'_>, name: &MachineId, loss: &Loss
     let lost_at = loss.at.min(context.at);
     let last_report = loss.last_report.map(|(at, was_encrypted)| (at.min(lost_at), was_encrypted));
     let clamped = Loss { at: lost_at, reason: loss.reason.clone(), last_report };
-    if Computer::read(context.state, &machine.id)?.life.loss.is_none() {
-        edit(context, &machine, |access| access.life.loss = Some(clamped))?;
+    if machine.access.life.loss.is_none() {
+        edit(context, &machine.id, |access| access.life.loss = Some(clamped))?;
         let (reason, was_encrypted) =
             (loss.reason.clone(), last_report.map(|(_, was_encrypted)| was_encrypted));
         life::commands::end_reveals_of(context, &machine.id)?;
-        context.audit(ComputerEvent::MachineLost { machine: machine.id, lost_at, reason, was_encrypted });
+        context.audit(ComputerEvent::MachineLost {
+            machine: machine.id.clone(),
+            lost_at,
+            reason,
+            was_encrypted,
+        });
     }
     Ok(())
 }
@@ -143,7 +148,7 @@ fn unused_since(
     context: &Context<'_>,
     name: &MachineId,
     at: Timestamp,
-) -> Result<Option<MachineRecord>, StateError> {
+) -> Result<Option<Arc<Computer>>, StateError> {
     let Some(machine) = find_machine(context, name)? else { return Ok(None) };
     let contact = computers::last_contact(context.state, &machine.id)?;
     Ok(contact.is_none_or(|contact| contact.at <= at).then_some(machine))
@@ -161,7 +166,7 @@ pub(super) fn retire(
 ) -> Result<bool, ApplyError> {
     check_optional_reason(reason)?;
     let Some(machine) = unused_since(context, name, at)? else { return Ok(false) };
-    let mut edit = AccessEdit::without_caller(context, &machine)?;
+    let mut edit = AccessEdit::without_caller(context, &machine.id)?;
     let protects_all =
         purged.is_some() || edit.access.life.retirement().is_none() || edit.access.life.last_key_at > at;
     let mut has_changed = false;
@@ -202,7 +207,7 @@ pub(super) fn protect_keys_in_use(
 ) -> Result<bool, StateError> {
     let mut has_changed = false;
     for id in keys {
-        let Some(key) = keys::key(context.state, *id)? else { continue };
+        let Some(key) = computers::key(context.state, *id)? else { continue };
         if Subject::Filing(*id).decided_at(context.state)? > Some(at) {
             continue;
         }
@@ -230,7 +235,7 @@ pub(super) fn awaits_purge(
     let Some(machine) = unused_since(context, name, at)? else { return Ok(false) };
     let mut is_same_machine = machine.first_seen <= at;
     for id in keys {
-        is_same_machine |= keys::key(context.state, *id)?.is_some_and(|key| key.machine == machine.id);
+        is_same_machine |= computers::key(context.state, *id)?.is_some_and(|key| key.machine == machine.id);
     }
     Ok(is_same_machine && Subject::Retirement(&machine.id).decided_at(context.state)? <= Some(at))
 }
@@ -243,7 +248,7 @@ pub(super) fn withdraw_key(
 ) -> Result<(), ApplyError> {
     check_optional_reason(reason)?;
     // A second withdrawal would lift the protection from a purge that a later change has added.
-    if keys::key(context.state, id)?.is_some_and(|key| key.fingerprint == fingerprint)
+    if computers::key(context.state, id)?.is_some_and(|key| key.fingerprint == fingerprint)
         && KeySources::read(context.state, id)?.withdrawal != Some(Withdrawal::ByOfficer)
     {
         refile::change_state(context, id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?;
@@ -258,7 +263,7 @@ pub(super) fn overrule_key(
     id: KeyId,
     fingerprint: Fingerprint,
 ) -> Result<bool, StateError> {
-    let Some(key) = keys::key(context.state, id)?.filter(|key| key.fingerprint == fingerprint) else {
+    let Some(key) = computers::key(context.state, id)?.filter(|key| key.fingerprint == fingerprint) else {
         return Ok(false);
     };
     let sources = KeySources::read(context.state, id)?;
@@ -305,7 +310,7 @@ pub(super) fn withhold(
     (from, to): (&MachineId, &MachineId),
     shares_name: bool,
 ) -> Result<(), StateError> {
-    let Some(key) = keys::key(context.state, id)? else { return Ok(()) };
+    let Some(key) = computers::key(context.state, id)? else { return Ok(()) };
     let resolves_to_holder = |name| resolve(context.state, name, "").map(|named| named.id() == key.machine);
     let (has_had_name, has_name) = (has_had_id(context, &key.machine, to)?, resolves_to_holder(to)?);
     let has_arrived =
@@ -325,7 +330,7 @@ pub(super) fn await_move(
 ) -> Result<(), StateError> {
     let (id, now) = (key.id, context.at);
     misfiled::mark(context, id, home)?;
-    edit_id(context, &key.machine, |access| {
+    edit(context, &key.machine, |access| {
         access.note_key_gone(id, (now, None));
         access.withhold(&[id]);
     })

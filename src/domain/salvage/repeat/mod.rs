@@ -343,9 +343,8 @@ fn needs_follow_up(context: &Context<'_>, lost: &LostChange) -> Result<bool, Sta
         // Ended assignments contain the name too, and only a scan of all computers finds those.
         Change::PersonForgotten { .. } => true,
         Change::MachinePurged { machine, keys } => machines::awaits_purge(context, machine, keys, at)?,
-        Change::KeyMoved { key_id, .. } => {
-            crate::keys::key(rows, *key_id)?.map_or(Ok(false), |key| in_use::awaits_move(context, &key))?
-        }
+        Change::KeyMoved { key_id, .. } => crate::computers::key(rows, *key_id)?
+            .map_or(Ok(false), |key| in_use::awaits_move(context, &key))?,
         Change::ImportUndone { import } => {
             let last_step = Subject::Undo(*import).decided_at(rows)?;
             rows.row::<ImportLog>(&import.row_key())?

@@ -8,7 +8,7 @@ use crate::approvals::endings;
 use crate::callers::invitee::is_meant;
 use crate::callers::scope::Scope;
 use crate::cluster;
-use crate::computers::{Computer, MachineRecord, UserMachine};
+use crate::computers::{Computer, UserMachine};
 use crate::context::{ApplyError, Context};
 use crate::corrections::erase;
 use crate::directory::accounts;
@@ -179,8 +179,8 @@ pub(super) fn forget(context: &mut Context<'_>, name: &UserName, at: Timestamp) 
     // The officer who completes the erasure finds any further computers.
     let (rows, mut machines) = (machines_of(context, &names, REFILED_PER_ENTRY_MAX)?, Vec::new());
     for row in &rows {
-        let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
-        let access = Computer::read(context.state, &machine.id)?;
+        let machine: Computer = context.state.required(&row.machine.row_key())?;
+        let access = &machine.access;
         if access.current().all(|assignment| !assignment.is_called(&names) || assignment.first <= at) {
             machines.push(machine.id);
         }

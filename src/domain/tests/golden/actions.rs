@@ -154,7 +154,7 @@ pub(super) fn reseal(args: &mut ArgumentConsumer<'_>, state: &Memory) -> Outcome
     let mut keys = Vec::new();
     for digits in args.take_key("keys").unwrap_or_default().split('/').filter(|digits| !digits.is_empty()) {
         let key_id = KeyId(full(digits)?);
-        let mut key = keys::key(state, key_id)?.ok_or("no such key")?;
+        let mut key = computers::key(state, key_id)?.ok_or("no such key")?;
         if let Some(was) = was {
             key.sealed.key_version = was;
         }

@@ -6,14 +6,14 @@ use goldenscript::ArgumentConsumer;
 use strongroom_values::ids::Timestamp;
 
 use super::{Outcome, at, optional, required};
-use crate::computers::MachineRecord;
+use crate::computers::{self, Computer};
 use crate::reports::query::stale_days;
 use crate::reports::{
     self, AuditedRequest, Cell, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind,
 };
 use crate::state::memory::Memory;
 use crate::trail::query::{Filter, Window};
-use crate::{audit, compliance, keys};
+use crate::{audit, compliance};
 
 pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Timestamp) -> Outcome {
     let kind: ReportKind = required(args, "report")?;
@@ -43,7 +43,7 @@ pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Times
     let only: Option<String> = optional(args, "machine")?;
     let mut report = ReportBuilder::new(query, compliance::ReportRules::read(state)?);
     let mut rows: Vec<Vec<Cell>> = Vec::new();
-    for machine in state.all::<MachineRecord>()? {
+    for machine in state.all::<Computer>()? {
         if only.as_ref().is_none_or(|only| machine.id.as_str() == only) {
             rows.extend(report.add(&reports::Bundle::read(state, machine)?));
         }
@@ -69,7 +69,7 @@ fn recovery_audit(state: &Memory, args: &mut ArgumentConsumer<'_>) -> Outcome {
         for request in
             page.iter().filter_map(AuditedRequest::in_record).filter(|request| request.matches(&filter))
         {
-            rows.push(request.row(keys::key(state, request.key_id)?.map(|key| key.kind)));
+            rows.push(request.row(computers::key(state, request.key_id)?.map(|key| key.kind)));
         }
     }
     text(ReportKind::RecoveryAudit, &rows)

@@ -45,7 +45,7 @@ pub(super) fn salvage(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<A
             escrowed_by: identity("importer/imp")?,
             position: LogPosition { term: 0, index: optional(args, "index")?.unwrap_or(seconds) },
         },
-        history: has_history.then_some(KeyHistory { key_id, disclosed_at, retired_at, replaced_by }),
+        history: has_history.then_some(KeyHistory { disclosed_at, retired_at, replaced_by }),
         seen: user.into_iter().map(|user| (user, at(seconds))).collect(),
         instead_of: id(args, "instead-of")?.map(KeyId),
     }]))

@@ -19,7 +19,7 @@ use strongroom_domain::enrolment::EnrolmentAction;
 use strongroom_domain::escrow::Escrow;
 use strongroom_domain::filing::rotation::ConfirmKey;
 use strongroom_domain::imports::key_rows::ImportedKey;
-use strongroom_domain::keys::{self, KeyRecord, KeyringRecord};
+use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_domain::people::accounts::{AccountStatus, ImportedAccount};
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reveals::decide::{Disclosure, RevealGrounds, RevealRequest, judge, reason_for};
@@ -27,7 +27,7 @@ use strongroom_domain::reveals::tallies::RevealTally;
 use strongroom_domain::salvage::keys::{missing, salvaged};
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, ChangeReader};
 use strongroom_domain::state::memory::Memory;
-use strongroom_domain::testing::{TestReplica, escrow, identity, node};
+use strongroom_domain::testing::{TestReplica, all_keys, escrow, identity, node};
 use strongroom_domain::ties::account::Account;
 use strongroom_domain::{computers, policy};
 use strongroom_values::certificates::ComputerCertificate;
@@ -432,7 +432,7 @@ impl Cluster {
 
     /// Brings back the keys and changes on `disk`. If they are handed over, an old node offers them and not an operator.
     pub fn salvage(&mut self, Snapshot(disk, _): &Snapshot, is_handed_over: bool) {
-        for key in disk.all::<KeyRecord>().unwrap() {
+        for key in all_keys(disk) {
             if missing(&self.replica.state, key.id, &key.fingerprint, None).unwrap().is_some() {
                 let mut found = salvaged(disk, key).unwrap();
                 found.key.machine = self.machine(found.key.machine.as_str());
@@ -455,7 +455,7 @@ impl Cluster {
 /// Answers.
 impl Cluster {
     pub fn key(&self, number: u128) -> Option<KeyRecord> {
-        keys::key(&self.replica.state, key_id(number)).unwrap()
+        computers::key(&self.replica.state, key_id(number)).unwrap()
     }
 
     /// Whether self-service shows `key` to the person with the name of `user`, without an approval.

@@ -4,12 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::cluster::ClusterRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyRecord, KeyringRecord};
+use strongroom_domain::state::Table;
+use strongroom_upgrade::decode_row;
 use strongroom_values::ids::KeyId;
 use strongroom_values::sealed::Fingerprint;
 
-use crate::disk::entries::decoded;
+use crate::disk::entries::{decoded, keys_in};
 
 /// The rows about keys that were found. They are in memory.
 #[derive(Debug, Default)]
@@ -31,9 +34,22 @@ pub struct Fragments {
 impl Fragments {
     /// Returns whether this is one of the rows that are looked for.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) -> bool {
-        if let Some(record) = decoded::<KeyRecord>(key, value) {
-            add_once(self.keys.entry(record.id).or_default(), record);
-        } else if let Some(keyring) = decoded(key, value) {
+        let keys = keys_in(key, value);
+        if keys.is_empty() {
+            return self.add_other(key, value);
+        }
+        keys.into_iter().for_each(|key| self.add_key(key));
+        // A row that is damaged behind its keys may have a wrong length, so the search must go on inside it.
+        key[0] != Table::Computer as u8 || decode_row::<Computer>(value).is_ok()
+    }
+
+    pub(super) fn add_key(&mut self, key: KeyRecord) {
+        add_once(self.keys.entry(key.id).or_default(), key);
+    }
+
+    /// As [`Fragments::add`], for the rows that hold no keys.
+    pub(super) fn add_other(&mut self, key: &[u8], value: &[u8]) -> bool {
+        if let Some(keyring) = decoded(key, value) {
             add_once(&mut self.keyrings, keyring);
         } else if let Some(cluster) = decoded(key, value) {
             self.cluster = Some(cluster);

@@ -19,7 +19,8 @@ mod restore;
 use std::path::Path;
 
 use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::computers;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reveals::journal;
 use strongroom_domain::salvage::LostChange;
 use strongroom_domain::salvage::unapplied::Unapplied;
@@ -39,7 +40,7 @@ use strongroom_values::ids::LogPosition;
 
 pub use self::fragments::Fragments;
 use super::cut_off::CutOff;
-use super::entries::{collect, collect_damaged, decoded};
+use super::entries::{collect, collect_damaged, keys_in};
 use super::journal::Journal;
 
 /// Everything that is readable on a disk.
@@ -268,11 +269,9 @@ impl Remains {
         }
         for (key, value) in beyond.written() {
             // New keys are among the unapplied ones.
-            let is_new_key = decoded::<KeyRecord>(key, value)
-                .is_some_and(|key| !matches!(keys::key(&self.state, key.id), Ok(Some(_))));
-            if !is_new_key {
-                self.fragments.add(key, value);
-            }
+            let is_known = |key: &KeyRecord| matches!(computers::key(&self.state, key.id), Ok(Some(_)));
+            keys_in(key, value).into_iter().filter(is_known).for_each(|key| self.fragments.add_key(key));
+            self.fragments.add_other(key, value);
         }
         self.beyond_gaps = Some(beyond);
     }

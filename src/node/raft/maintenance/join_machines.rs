@@ -8,9 +8,9 @@
 
 use std::time::Duration;
 
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::{Computer, all_keys_of};
 use strongroom_domain::dispatch::{Action, Reply};
-use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::keys::StoredKey;
 use strongroom_domain::naming::review::{self, MachineMigration, REVIEWED_PER_ENTRY_MAX};
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::ReviewRecord;
@@ -104,10 +104,10 @@ async fn propose_migration(consensus: &Consensus, machines: &[MachineId]) -> Res
 fn next_migration(consensus: &Consensus, after: Option<MachineId>) -> Result<MigrationStep, NodeError> {
     let view = consensus.view()?;
     let from = after.as_ref().map(MachineId::row_key);
-    let machines: Vec<MachineRecord> = view.rows(&[], from.as_deref(), STEP_ROWS)?;
+    let machines: Vec<Computer> = view.rows(&[], from.as_deref(), STEP_ROWS)?;
     let last = machines.get(STEP_ROWS - 1).map(|last| last.id.clone());
     let mut step = MigrationStep { last, ..MigrationStep::default() };
-    for MachineRecord { id, .. } in machines {
+    for Computer { id, .. } in machines {
         match review::due(&view, &id)? {
             MachineMigration::Nothing => {}
             MachineMigration::Names => step.names.push(id),
@@ -127,7 +127,7 @@ fn can_move_all_keys(
 ) -> Result<bool, NodeError> {
     let view = consensus.view()?;
     let keyring = consensus.keyring_in(&view)?;
-    for MachineKeyState { key, .. } in all_keys_of(&view, machine)? {
+    for StoredKey { key, .. } in all_keys_of(&view, machine)? {
         if let Err(error) = keyring.seal_from(&keyring, &key, key.id, into) {
             tracing::error!(%error, key_id = %key.id, %machine, "a key does not open");
             return Ok(false);

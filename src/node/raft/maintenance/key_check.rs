@@ -14,7 +14,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use strongroom_domain::{cluster, keys};
+use strongroom_domain::{cluster, computers};
 use strongroom_duties::{Failure, Next};
 use strongroom_values::ids::{KeyId, Timestamp};
 use tokio::time::Instant;
@@ -179,7 +179,7 @@ impl KeyCheck {
     fn open_after(&self, after: Option<KeyId>) -> Result<KeyCheckStep, NodeError> {
         let view = self.consensus.view()?;
         let keyring = self.consensus.keyring_in(&view)?;
-        let keys = keys::keys_after(&view, after, STEP_KEYS)?;
+        let keys = computers::keys_after(&view, after, STEP_KEYS)?;
         // While a view exists, new rows cannot be merged into the database, and opening keys takes
         // longer than reading them.
         drop(view);

@@ -26,12 +26,13 @@ use std::time::Duration;
 
 use strongroom_domain::callers::source::Source;
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
-use strongroom_domain::cluster::reseal::{RESEAL_ROWS_MAX, Reseal, ResealedKey, sealed_digest};
 use strongroom_domain::cluster::{self, ResealRecord};
+use strongroom_domain::computers;
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::keys::sealer::Resealed;
-use strongroom_domain::keys::{self, KeyRecord, KeyringRecord};
+use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_domain::people::invitations::InvitationAction;
+use strongroom_domain::reseal::{RESEAL_ROWS_MAX, Reseal, ResealedKey, sealed_digest};
 use strongroom_duties::Next;
 use strongroom_values::ids::{Identity, KeyId, RequestId};
 use strongroom_values::refusal::Refusal;
@@ -251,7 +252,7 @@ impl Resealing {
             let page = move || {
                 let view = consensus.view()?;
                 let current = cluster::keyring(&view)?.ok_or(NodeError::NoCluster)?.current_key_version;
-                let keys = keys::keys_after(&view, after, COUNT_ROWS)?;
+                let keys = computers::keys_after(&view, after, COUNT_ROWS)?;
                 let old = keys.iter().filter(|key| !key.is_sealed_under(current)).count() as u64;
                 Ok((keys.last().filter(|_| keys.len() == COUNT_ROWS).map(|key| key.id), old))
             };
@@ -272,7 +273,7 @@ impl Resealing {
         let step = on_own_thread(move || {
             let view = consensus.view()?;
             let keyring = consensus.keyring_in(&view)?;
-            let keys = keys::keys_after(&view, after, STEP_ROWS as usize)?;
+            let keys = computers::keys_after(&view, after, STEP_ROWS as usize)?;
             drop(view);
             Ok(seal_step(&keyring, &keys, after, to_do))
         });

@@ -1,14 +1,14 @@
 //! The keys and changes in [what is left](crate::disk::remains) of a disk, or in backups. `strongroom salvage` and an old
 //! node that hands over both read through this, so the node leaves nothing behind that the command would find.
 
-use strongroom_domain::audit;
 use strongroom_domain::cluster::{self, ClusterRecord};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sealer::Resealed;
-use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::salvage::keys::{OpenedKey, SalvagedKey, salvaged};
 use strongroom_domain::salvage::{Change, ChangeReader, LostChange, need_of_logged, needs_of};
 use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::{audit, computers};
 use strongroom_protocol::tls::fingerprint;
 
 use super::keyrings::{Keyrings, OpenKeyring};
@@ -136,7 +136,7 @@ impl Disk {
 /// The keys of `rows` in the order of ids, page by page. It ends after an error.
 pub(super) fn pages(rows: &dyn Rows) -> impl Iterator<Item = Result<Vec<KeyRecord>, StateError>> {
     let mut next = Some(None);
-    std::iter::from_fn(move || match keys::keys_after(rows, next.take()?, PAGE) {
+    std::iter::from_fn(move || match computers::keys_after(rows, next.take()?, PAGE) {
         Ok(page) => {
             next = Some(Some(page.last()?.id));
             Some(Ok(page))

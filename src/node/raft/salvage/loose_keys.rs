@@ -6,13 +6,12 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::keys::past::KeyPast;
+use strongroom_domain::computers::{self, remove_key};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
-use strongroom_domain::keys::{self, KeyRecord, MachineKey};
 use strongroom_domain::salvage::keys::{SalvagedKey, missing, salvaged};
 use strongroom_domain::salvage::unapplied::disputed;
-use strongroom_domain::state::keyed::KeyedRow as _;
-use strongroom_domain::state::{State, StateError, StateExt as _};
+use strongroom_domain::state::StateError;
 use strongroom_values::ids::KeyId;
 use strongroom_values::sealed::{Fingerprint, package_bytes};
 
@@ -41,9 +40,10 @@ impl LooseKeys {
     pub fn collect(remains: &mut Remains, keyrings: &Keyrings) -> Result<Self, StateError> {
         let mut loose_keys = Self::default();
         for (found_in, key) in doubtful(remains)? {
-            take_out(&mut remains.state, &key)?;
+            // Its past stays, or the key would reach the cluster without its need for approval.
+            remove_key(&mut remains.state, key.id)?;
             // The entries behind a gap have the correction itself, unless its data key is lost.
-            let later = remains.beyond_gaps.as_ref().and_then(|rows| keys::key(rows, key.id).ok()?);
+            let later = remains.beyond_gaps.as_ref().and_then(|rows| computers::key(rows, key.id).ok()?);
             let is_correction =
                 |later: &KeyRecord| later.fingerprint == key.fingerprint && later.machine != key.machine;
             match later.filter(|later| is_correction(later) && keyrings.open_key(later).is_ok()) {
@@ -181,18 +181,6 @@ fn doubtful(remains: &Remains) -> Result<Vec<(FoundIn, KeyRecord)>, StateError> 
     Ok(keys)
 }
 
-/// Removes `key` from the state of a disk. Its past stays there, or the key would reach the cluster without its need for approval.
-fn take_out(state: &mut dyn State, key: &KeyRecord) -> Result<(), StateError> {
-    let row_key = key.id.row_key();
-    let past = KeyPast::read(state, &row_key)?;
-    state.delete::<KeyRecord>(&row_key);
-    state.delete::<MachineKey>(&MachineKey::row_key(&key.machine, key.id));
-    if let Some(past) = past {
-        past.put(state, &row_key);
-    }
-    Ok(())
-}
-
 /// A key without history and users.
 fn alone(key: KeyRecord) -> SalvagedKey {
     SalvagedKey { key, history: None, seen: Vec::new(), instead_of: None }
@@ -200,8 +188,11 @@ fn alone(key: KeyRecord) -> SalvagedKey {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::computers::remove_key;
     use strongroom_domain::dispatch::Action;
+    use strongroom_domain::keys::past::KeyPast;
     use strongroom_domain::salvage::{Change, needs_of};
+    use strongroom_domain::state::keyed::KeyedRow as _;
     use strongroom_domain::testing::{TestReplica, escrow};
     use strongroom_values::ids::Role;
 
@@ -212,11 +203,11 @@ mod tests {
         let mut replica = TestReplica::new();
         replica.apply(Role::Importer, Action::Escrow(escrow(1)));
         let state = &mut replica.state;
-        let key: KeyRecord = state.all().unwrap().remove(0);
+        let key = computers::keys_after(state, None, 1).unwrap().remove(0);
         KeyPast { was_lost: true, ..KeyPast::default() }.put(state, &key.id.row_key());
 
-        take_out(state, &key).unwrap();
-        assert_eq!(state.all::<KeyRecord>().unwrap(), []);
+        remove_key(state, key.id).unwrap();
+        assert_eq!(computers::keys_after(state, None, 1).unwrap(), []);
         let needs = needs_of(state, [&key]).unwrap();
         assert!(
             matches!(&needs[..], [need] if matches!(&need.change, Change::KeyGuarded { past, .. } if past.was_lost))

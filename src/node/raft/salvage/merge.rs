@@ -147,7 +147,7 @@ impl Consensus {
             sealed.push(SalvagedKey {
                 instead_of: (place.key_id != key.id).then_some(key.id),
                 key: key.moved(place, resealed),
-                history: history.clone(),
+                history: *history,
                 // Those users would get the other keys of the machine.
                 seen: Vec::new(),
             });
@@ -292,8 +292,9 @@ pub(in crate::raft) fn in_entries(keys: Vec<SalvagedKey>) -> Vec<Vec<SalvagedKey
 #[cfg(test)]
 mod tests {
     use strongroom_client::Deposit;
+    use strongroom_domain::computers;
+    use strongroom_domain::keys::KeyRecord;
     use strongroom_domain::keys::past::KeyPast;
-    use strongroom_domain::keys::{self, KeyRecord};
     use strongroom_domain::salvage::keys::salvaged;
     use strongroom_domain::salvage::{CHANGE_MAX_BYTES, Change};
     use strongroom_values::secrets::SecretKind;
@@ -320,7 +321,8 @@ mod tests {
         };
         let stored = fixture.client("importer", &[1]).escrow(&deposit).await.unwrap().key_id;
         let (view, key_id) = (node.view().unwrap(), KeyId(uuid::Uuid::max()));
-        let (keyring, key) = (node.keyring_in(&view).unwrap(), keys::key(&view, stored).unwrap().unwrap());
+        let (keyring, key) =
+            (node.keyring_in(&view).unwrap(), computers::key(&view, stored).unwrap().unwrap());
         let sealed = keyring.seal_for(&keyring, &key, &KeyPlace { key_id, ..key.place() }).unwrap().sealed;
         let fingerprint = key.fingerprint;
         let lost = salvaged(&view, KeyRecord { id: key_id, sealed, ..key }).unwrap();
@@ -332,7 +334,7 @@ mod tests {
             let needs =
                 [LostChange { origin: None, at: lost.key.escrowed_at, by: None, change, first_seen: None }];
             let tally = node.merge_keys((vec![lost.clone()], &needs), &[], &Bringer::Own).await.unwrap();
-            let has_key = keys::key(&node.view().unwrap(), key_id).unwrap().is_some();
+            let has_key = computers::key(&node.view().unwrap(), key_id).unwrap().is_some();
             assert_eq!((has_key, tally.left), (is_kept, u64::from(!is_kept)));
         }
         running.stop().await;

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use strongroom_domain::salvage::keys::salvaged;
 use strongroom_domain::salvage::{ChangeReader, need_of_logged, needs_of};
-use strongroom_domain::{cluster, keys};
+use strongroom_domain::{cluster, computers};
 use strongroom_duties::{Failure, Schedule};
 use strongroom_store::replaced::Replaced;
 use strongroom_upgrade::{loaded_in_part, readable};
@@ -190,7 +190,7 @@ impl Salvager {
             let old = old.clone();
             let page = on_own_thread(move || {
                 let old = lock(&old);
-                let page = keys::keys_after(&**old, after, STEP_KEYS)?;
+                let page = computers::keys_after(&**old, after, STEP_KEYS)?;
                 let needs = needs_of(&**old, &page)?;
                 Ok((needs, page.into_iter().map(|key| salvaged(&**old, key)).collect::<Result<Vec<_>, _>>()?))
             });

@@ -119,7 +119,7 @@ impl OfflineDisk {
         });
         found.keys.extend(loose_keys.by_ref().take(FIND_LIMIT_DEFAULT).map(|key| FoundKey {
             key: key.clone(),
-            history: KeyHistory { key_id: key.id, disclosed_at: None, retired_at: None, replaced_by: None },
+            history: KeyHistory::default(),
             made_at: None,
             owes_since: None,
             users: Vec::new(),

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::callers::reason::{EndCause, Reason};
 use strongroom_domain::computers::devices::enrolled::devices_of;
-use strongroom_domain::computers::{self, Computer, MachineRecord, UserMachine};
+use strongroom_domain::computers::{self, Access, Computer, UserMachine, keys_of, recent_keys_of};
 use strongroom_domain::corrections::erase::{self, purge_asked_by};
-use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::keys::{KeyRecord, StoredKey};
 use strongroom_domain::naming::split_records::SplitRecord;
 use strongroom_domain::people::leavers::Disabled;
 use strongroom_domain::people::{Person, UserNames};
@@ -43,17 +42,17 @@ pub(in crate::service) fn machine(
     at: Timestamp,
 ) -> Result<Option<MachineFacts>, StateError> {
     let Some(machine) = computers::machine(rows, id)? else { return Ok(None) };
-    let (access, policy) = (Computer::read(rows, &machine.id)?, policy::policy(rows)?);
+    let (access, policy) = (&machine.access, policy::policy(rows)?);
     let mut keys = recent_keys_of(rows, id)?;
     keys.order_by_key(|known| Reverse(known.key.position));
     let unproved = access.unproved_keys(&keys);
-    let people = Assignee::all(&access);
+    let people = Assignee::all(access);
     let mut shown_names = BTreeMap::new();
     for person in &people {
         shown_names.extend(person.other_names.iter().map(|other| (other.folded(), person.name)));
         shown_names.insert(person.name.folded(), person.name);
     }
-    let key_facts = |known: &MachineKeyState| -> Result<KeyFacts, StateError> {
+    let key_facts = |known: &StoredKey| -> Result<KeyFacts, StateError> {
         let id = known.key.id;
         let stands_for = KeySources::read(rows, id)?.stands_for;
         let holders = access.holders(rows, &known.key, at)?.into_iter();
@@ -76,7 +75,7 @@ pub(in crate::service) fn machine(
             on_clone: known.key.state != KeyState::Retired && access.used_again(at).any(|key| key == id),
         })
     };
-    let (people, problems) = reasons::facts(rows, (&access, at), &people, &keys)?;
+    let (people, problems) = reasons::facts(rows, (access, at), &people, &keys)?;
     let oldest_key = access.current_keys(&keys).map(|known| known.key.escrowed_at).min();
     let guarded = PatternSet::new(policy.approval_patterns());
     let split = SplitRecord::find(rows, id)?;
@@ -90,11 +89,11 @@ pub(in crate::service) fn machine(
         serial: access.serial.clone().map(String::from).unwrap_or_default(),
         tpm: access.known_tpm().unwrap_or_default().to_owned(),
         needs_approval: access.life.loss.is_some()
-            || guarded.lists(rows, &policy, &access, oldest_key.unwrap_or(at))?,
-        devices: devices(rows, &access)?,
+            || guarded.lists(rows, &policy, access, oldest_key.unwrap_or(at))?,
+        devices: devices(rows, access)?,
         assignments: access.assignments.iter().map(|own| assignment(id, own)).collect(),
         keys: keys.iter().take(LISTED_MAX).map(key_facts).collect::<Result<_, _>>()?,
-        departure: departure(rows, &access, &policy, at)?,
+        departure: departure(rows, access, &policy, at)?,
         is_gone: false,
         people,
         problems,
@@ -106,7 +105,7 @@ pub(in crate::service) fn machine(
 fn other_machines(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<String>, StateError> {
     let mut machines = BTreeSet::new();
     for id in SecretRecord::read(rows, key.fingerprint)?.keys.into_iter().rev().take(SHARED_MAX) {
-        let copy = keys::key(rows, id)?
+        let copy = computers::key(rows, id)?
             .filter(|copy| copy.machine != key.machine && !copy.state.is_disputed_or_withdrawn());
         machines.extend(copy.map(|copy| copy.machine.to_string()));
     }
@@ -116,7 +115,7 @@ fn other_machines(rows: &dyn Rows, key: &KeyRecord) -> Result<Vec<String>, State
 /// `None` for a machine that is neither retired nor lost.
 pub(in crate::service) fn departure(
     rows: &dyn Rows,
-    access: &Computer,
+    access: &Access,
     policy: &Policy,
     at: Timestamp,
 ) -> Result<Option<Departure>, StateError> {
@@ -139,7 +138,7 @@ pub(in crate::service) fn departure(
     }))
 }
 
-fn devices(rows: &dyn Rows, access: &Computer) -> Result<Vec<DeviceFacts>, StateError> {
+fn devices(rows: &dyn Rows, access: &Access) -> Result<Vec<DeviceFacts>, StateError> {
     let mut devices = Vec::new();
     for silent in
         devices_of(rows, &access.machine)?.iter().filter(|device| access.device(device.id()).is_none())
@@ -171,7 +170,7 @@ pub(super) fn person(rows: &dyn Rows, name: &UserName) -> Result<PersonFacts, St
     }
     let mut assignments = Vec::new();
     for id in machines.iter().take(LISTED_MAX) {
-        let computer = Computer::read(rows, id)?;
+        let computer = Access::read(rows, id)?;
         if computer.has_user(&names) {
             assignments
                 .extend(computer.current().filter(|own| names.have(own)).map(|own| assignment(id, own)));
@@ -201,15 +200,15 @@ pub(super) fn person(rows: &dyn Rows, name: &UserName) -> Result<PersonFacts, St
 
 /// One page of the users who do not get all current keys of a machine that has named them.
 pub(super) fn lapsed(rows: &dyn Rows, after: &str, at: Timestamp) -> Result<ListLapsedResponse, StateError> {
-    let page: Vec<MachineRecord> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
+    let page: Vec<Computer> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
     let mut assignments = Vec::new();
-    for machine in page.iter().filter(|machine| !machine.users.is_empty()) {
-        let (computer, keys) = (Computer::read(rows, &machine.id)?, keys_of(rows, &machine.id)?);
+    for machine in page.iter().filter(|machine| machine.access.current().next().is_some()) {
+        let (computer, keys) = (&machine.access, keys_of(rows, &machine.id)?);
         let keys = Vec::from_iter(computer.current_keys(&keys));
-        for person in Assignee::all(&computer) {
+        for person in Assignee::all(computer) {
             let mut own =
                 Vec::from_iter(computer.assignments.iter().filter(|own| person.is_called(&own.user)));
-            let answers = || person.answers(rows, (&computer, at), &keys);
+            let answers = || person.answers(rows, (computer, at), &keys);
             if own.iter().all(|own| own.end.is_some()) {
                 // A visitor never had a key to lose.
                 own.retain(|own| {
@@ -232,7 +231,7 @@ pub(super) fn lapsed(rows: &dyn Rows, after: &str, at: Timestamp) -> Result<List
 }
 
 /// Whether a current user lacks a key that they may need.
-fn lacks_key(answers: &[(&MachineKeyState, Reason)]) -> bool {
+fn lacks_key(answers: &[(&StoredKey, Reason)]) -> bool {
     let has_own = answers.iter().any(|(_, cause)| cause.gives_key());
     answers.iter().any(|(_, cause)| match cause {
         Reason::OtherKey | Reason::OlderKey => !has_own,

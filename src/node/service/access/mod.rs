@@ -16,7 +16,7 @@ use strongroom_domain::callers::reason::Reason;
 use strongroom_domain::computers::devices::TrustLevel;
 use strongroom_domain::computers::names::find_by_name;
 use strongroom_domain::computers::scope::Members;
-use strongroom_domain::computers::{self, Computer};
+use strongroom_domain::computers::{self, Access};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::{AccessAction, Action, Command, Reply};
 use strongroom_domain::people::Person;
@@ -287,7 +287,7 @@ impl Service {
     ) -> Result<Option<DeviceId>, ServiceError> {
         let view = self.node.view()?;
         let known = computers::machine(&view, machine)?;
-        let access = known.map(|known| Computer::read(&view, &known.id)).transpose()?;
+        let access = known.map(|known| known.access.clone());
         let devices = access.iter().flat_map(|access| &access.devices);
         let devices: Vec<_> = devices.map(|device| (device.id, device.standing)).collect();
         if typed.is_empty() {
@@ -378,7 +378,7 @@ fn only_unproved(
 
 /// Refuses to accept the unproved device `id` unnamed while a believed one is still in use. It may be a stranger's, and a
 /// repeated list would accept it unseen.
-fn check_has_no_rival(rights: &Computer, id: DeviceId) -> Result<(), ServiceError> {
+fn check_has_no_rival(rights: &Access, id: DeviceId) -> Result<(), ServiceError> {
     let came_at = rights.device(id).map(|own| own.first_seen).unwrap_or_default();
     let since = rights.installations.iter().filter(|own| own.heard_at >= came_at);
     let mut callers = since.filter_map(|own| rights.device(own.device?));

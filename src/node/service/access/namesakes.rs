@@ -2,7 +2,7 @@
 //! name would silently go to that.
 
 use strongroom_domain::computers::names::{domain_of, find_by_name, is_same_domain, reported_names};
-use strongroom_domain::computers::{self, access};
+use strongroom_domain::computers::{self, Access, access};
 use strongroom_domain::policy;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_values::ids::MachineId;
@@ -65,8 +65,8 @@ fn is_retired(rows: &dyn Rows, id: &MachineId) -> Result<bool, StateError> {
 
 /// The ID, with what tells the computer from its namesakes.
 fn description(rows: &dyn Rows, id: &MachineId) -> Result<String, StateError> {
-    let serial = access(rows, id)?.and_then(|access| access.serial);
-    let user = computers::machine(rows, id)?.and_then(|mut machine| machine.users.pop());
+    let access = Access::read(rows, id)?;
+    let (user, serial) = (access.users().pop(), access.serial);
     let facts = [
         Some(
             serial.map_or_else(|| "no serial number".to_owned(), |serial| format!("serial number {serial}")),

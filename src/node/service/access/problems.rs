@@ -1,12 +1,9 @@
 //! The problems of a computer that an officer should resolve. There are three [kinds](Problem).
 
 use strongroom_domain::callers::reason::{Problem, Reason};
-use strongroom_domain::computers::Computer;
+use strongroom_domain::computers::Access;
 use strongroom_domain::computers::devices::TrustLevel;
-use strongroom_domain::keys::is_data_drive;
-use strongroom_domain::keys::lookup::origin;
-use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::keys::{StoredKey, is_data_drive};
 use strongroom_protocol::proto::AccessProblem;
 use strongroom_values::ids::KeyId;
 use strongroom_values::key_state::KeyState;
@@ -16,12 +13,7 @@ use crate::key_cause::Step;
 
 /// One problem for each step that an officer should take. `answers` are those of all people of `computer` for its current `keys`, with
 /// the current users first.
-pub(super) fn of(
-    rows: &dyn Rows,
-    computer: &Computer,
-    keys: &[MachineKeyState],
-    answers: &[Answer<'_>],
-) -> Result<Vec<AccessProblem>, StateError> {
+pub(super) fn of(computer: &Access, keys: &[StoredKey], answers: &[Answer<'_>]) -> Vec<AccessProblem> {
     let disputed = keys.iter().filter(|known| known.key.state == KeyState::Disputed);
     let problem = |kind: Problem, cause: &str, key: Option<KeyId>, step: Step| AccessProblem {
         kind: kind.code().to_owned(),
@@ -43,24 +35,20 @@ pub(super) fn of(
             Step::ACCEPT_DEVICE,
         ));
     }
-    if let Some(id) = key_that_needs_a_user(rows, computer, keys)?.map(|current| current.key.id) {
+    if let Some(id) = key_that_needs_a_user(computer, keys).map(|current| current.key.id) {
         let mut causes = answers.iter().filter(|(known, _)| known.key.id == id).map(|(_, cause)| *cause);
         if !causes.clone().any(Reason::gives_key) {
             problems
                 .extend(of_key(causes.find(|cause| cause.problem().is_some()).unwrap_or(Reason::NoUser), id));
         }
     }
-    Ok(problems)
+    problems
 }
 
 /// The one among `keys` that somebody must be able to get: the newest key of the system drive. `None` for a retired or lost computer.
-pub(super) fn key_that_needs_a_user<'k>(
-    rows: &dyn Rows,
-    computer: &Computer,
-    keys: &'k [MachineKeyState],
-) -> Result<Option<&'k MachineKeyState>, StateError> {
+pub(super) fn key_that_needs_a_user<'k>(computer: &Access, keys: &'k [StoredKey]) -> Option<&'k StoredKey> {
     if computer.life.retirement().is_some() || computer.life.loss.is_some() {
-        return Ok(None);
+        return None;
     }
     let mut ranked = Vec::new();
     for known in computer.current_keys(keys) {
@@ -69,9 +57,9 @@ pub(super) fn key_that_needs_a_user<'k>(
             continue;
         }
         let is_of_system = !is_data_drive(&key.volume) && !key.volume.is_of_data_type();
-        let made_at = origin(rows, key.id)?.map_or(key.escrowed_at, |origin| origin.made_at);
+        let made_at = known.made_at.unwrap_or(key.escrowed_at);
         // The key of an unverified device may be a stranger's.
         ranked.push(((is_of_system, !computer.withheld.contains(&key.id), made_at, key.id), known));
     }
-    Ok(ranked.into_iter().max_by_key(|(rank, _)| *rank).map(|(_, known)| known))
+    ranked.into_iter().max_by_key(|(rank, _)| *rank).map(|(_, known)| known)
 }

@@ -7,10 +7,9 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::callers::Operation;
 use strongroom_domain::callers::reason::{EndCause, Reason};
-use strongroom_domain::computers::{self, Computer, UserMachine};
+use strongroom_domain::computers::{self, Access, UserMachine, keys_of};
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::keys::rotation::keys_of;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_domain::ties::SIGN_IN_DAYS;
 use strongroom_domain::ties::account::{Account, MANY_COMPUTERS};
@@ -152,8 +151,8 @@ fn reason_for_current_key(
     user: &UserName,
 ) -> Result<Option<Reason>, StateError> {
     let Some(machine) = computers::machine(rows, machine)? else { return Ok(None) };
-    let (computer, keys) = (Computer::read(rows, &machine.id)?, keys_of(rows, &machine.id)?);
-    let current = key_that_needs_a_user(rows, &computer, &keys)?.filter(|current| current.key.id == key);
+    let (computer, keys) = (&machine.access, keys_of(rows, &machine.id)?);
+    let current = key_that_needs_a_user(computer, &keys).filter(|current| current.key.id == key);
     current
         .map(|current| computer.reason(rows, &Account::named(rows, user)?, &current.key, now()))
         .transpose()
@@ -162,7 +161,7 @@ fn reason_for_current_key(
 /// The proposals for `key`, which is the current key of `computer`. Each person has one.
 pub(super) fn open(
     rows: &dyn Rows,
-    computer: &Computer,
+    computer: &Access,
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<Vec<Proposal>, StateError> {
@@ -213,7 +212,7 @@ fn last_import(rows: &dyn Rows, assignment: &Assignment) -> Result<Option<Import
 }
 
 /// What else is known about the users of a computer with `proposals`, the newest first.
-pub(super) fn other_users(computer: &Computer, proposals: &[Proposal]) -> Vec<AssignmentFacts> {
+pub(super) fn other_users(computer: &Access, proposals: &[Proposal]) -> Vec<AssignmentFacts> {
     if proposals.is_empty() {
         return Vec::new();
     }

@@ -4,9 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use strongroom_domain::callers::reason::Reason;
-use strongroom_domain::computers::{self, Computer};
-use strongroom_domain::keys::is_data_drive;
-use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
+use strongroom_domain::computers::{self, Access, recent_keys_of};
+use strongroom_domain::keys::{StoredKey, is_data_drive};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::ties::account::Account;
 use strongroom_protocol::proto::{AccessProblem, KeyAnswer, UserFacts};
@@ -29,11 +28,11 @@ pub(super) struct Assignee<'a> {
 }
 
 /// The answer for one key.
-pub(super) type Answer<'k> = (&'k MachineKeyState, Reason);
+pub(super) type Answer<'k> = (&'k StoredKey, Reason);
 
 impl<'a> Assignee<'a> {
     /// Each person once: the current users first, and then those who were seen last.
-    pub fn all(computer: &'a Computer) -> Vec<Self> {
+    pub fn all(computer: &'a Access) -> Vec<Self> {
         let mut assignments = Vec::from_iter(computer.assignments.iter());
         assignments.order_by_key(|own| (own.end.is_some(), Reverse(own.last)));
         let (mut people, mut places) = (Vec::<Self>::new(), BTreeMap::new());
@@ -60,8 +59,8 @@ impl<'a> Assignee<'a> {
     pub fn answers<'k>(
         &self,
         rows: &dyn Rows,
-        (computer, at): (&Computer, Timestamp),
-        keys: &[&'k MachineKeyState],
+        (computer, at): (&Access, Timestamp),
+        keys: &[&'k StoredKey],
     ) -> Result<Vec<Answer<'k>>, StateError> {
         let mut answers = Vec::from_iter(keys.iter().map(|key| (*key, Reason::NoUser)));
         for name in [self.name].into_iter().chain(self.other_names.iter().copied()) {
@@ -80,9 +79,9 @@ impl<'a> Assignee<'a> {
 /// The facts about `people`, and the problems that keep keys from them. `keys` are those of their computer.
 pub(super) fn facts(
     rows: &dyn Rows,
-    (computer, at): (&Computer, Timestamp),
+    (computer, at): (&Access, Timestamp),
     people: &[Assignee<'_>],
-    keys: &[MachineKeyState],
+    keys: &[StoredKey],
 ) -> Result<(Vec<UserFacts>, Vec<AccessProblem>), StateError> {
     let explained = keys_to_explain(computer, keys);
     let message = |(known, cause): Answer<'_>| KeyAnswer {
@@ -108,7 +107,7 @@ pub(super) fn facts(
             exceptions: exceptions.take(EXCEPTIONS_MAX).map(message).collect(),
         });
     }
-    Ok((facts, problems::of(rows, computer, keys, &all_answers)?))
+    Ok((facts, problems::of(computer, keys, &all_answers)))
 }
 
 /// Why `user` does or does not get the current key of a machine; `None` if it has no key of a fixed drive.
@@ -119,16 +118,15 @@ pub(in crate::service) fn of_user(
     at: Timestamp,
 ) -> Result<Option<Reason>, StateError> {
     let Some(machine) = computers::machine(rows, machine)? else { return Ok(None) };
-    let (computer, keys) = (Computer::read(rows, &machine.id)?, recent_keys_of(rows, &machine.id)?);
+    let (computer, keys) = (&machine.access, recent_keys_of(rows, &machine.id)?);
     let person = Assignee { name: user, other_names: Vec::new() };
-    let answers = person.answers(rows, (&computer, at), &keys_to_explain(&computer, &keys))?;
+    let answers = person.answers(rows, (computer, at), &keys_to_explain(computer, &keys))?;
     Ok(main_answer(&answers).map(|(_, cause)| cause))
 }
 
 /// The current keys of fixed drives. If there is none, the newest key of such a drive stands in.
-fn keys_to_explain<'k>(computer: &Computer, keys: &'k [MachineKeyState]) -> Vec<&'k MachineKeyState> {
-    let is_fixed =
-        |known: &&MachineKeyState| known.key.kind.opens_volume() && !known.key.volume.is_removable();
+fn keys_to_explain<'k>(computer: &Access, keys: &'k [StoredKey]) -> Vec<&'k StoredKey> {
+    let is_fixed = |known: &&StoredKey| known.key.kind.opens_volume() && !known.key.volume.is_removable();
     let current = Vec::from_iter(computer.current_keys(keys).filter(is_fixed));
     if current.is_empty() {
         return Vec::from_iter(keys.iter().filter(is_fixed).max_by_key(|known| known.key.position));

@@ -2,8 +2,7 @@
 
 use strongroom_domain::callers::Operation;
 use strongroom_domain::callers::reason::{Problem, Reason};
-use strongroom_domain::computers::{self, Computer, MachineRecord};
-use strongroom_domain::keys::rotation::keys_of;
+use strongroom_domain::computers::{Computer, keys_of};
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_protocol::proto::{ListUnassignedRequest, ListUnassignedResponse, UnassignedMachine};
 use strongroom_values::ids::Timestamp;
@@ -28,7 +27,7 @@ impl Service {
         }
         let read = self.read_state(move |view| {
             let (page, mut machines) =
-                (view.rows::<MachineRecord>(&[], Some(after.as_bytes()), PAGE_MACHINES)?, Vec::new());
+                (view.rows::<Computer>(&[], Some(after.as_bytes()), PAGE_MACHINES)?, Vec::new());
             for machine in page.iter().filter(|machine| !machine.id.is_stand_in()) {
                 machines.extend(unassigned(view, machine, now())?);
             }
@@ -41,28 +40,28 @@ impl Service {
 
 fn unassigned(
     rows: &dyn Rows,
-    machine: &MachineRecord,
+    machine: &Computer,
     at: Timestamp,
 ) -> Result<Option<UnassignedMachine>, StateError> {
-    let computer = Computer::read(rows, &machine.id)?;
+    let computer = &machine.access;
     let keys = keys_of(rows, &machine.id)?;
-    let Some(current) = key_that_needs_a_user(rows, &computer, &keys)? else { return Ok(None) };
+    let Some(current) = key_that_needs_a_user(computer, &keys) else { return Ok(None) };
     if !computer.holders(rows, &current.key, at)?.is_empty() {
         return Ok(None);
     }
     let (mut last_user, mut cause) = (String::new(), Reason::NoUser);
-    if let Some(person) = Assignee::all(&computer).first() {
+    if let Some(person) = Assignee::all(computer).first() {
         last_user = person.name.to_string();
-        cause = person.answers(rows, (&computer, at), &[current])?[0].1;
+        cause = person.answers(rows, (computer, at), &[current])?[0].1;
     }
-    let proposals = proposals::open(rows, &computer, &current.key, at)?;
+    let proposals = proposals::open(rows, computer, &current.key, at)?;
     let undoubted = proposals.iter().find(|proposal| proposal.doubt.is_empty());
     Ok(Some(UnassignedMachine {
         user: undoubted.map(|proposal| proposal.user.clone()).unwrap_or_default(),
-        other_users: proposals::other_users(&computer, &proposals),
+        other_users: proposals::other_users(computer, &proposals),
         proposals,
         machine: machine.id.to_string(),
-        name: computers::inventory(rows, &machine.id)?.map(|own| own.description.name).unwrap_or_default(),
+        name: machine.inventory.as_ref().map(|own| own.name.clone()).unwrap_or_default(),
         serial: computer.serial.clone().map(String::from).unwrap_or_default(),
         key_id: current.key.id.to_string(),
         last_user,

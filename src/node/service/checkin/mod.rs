@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use strongroom_config::CheckinSettings;
 use strongroom_domain::callers::Operation;
+use strongroom_domain::computers;
 use strongroom_domain::computers::names::labels::MachineLabel;
-use strongroom_domain::keys;
-use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::keys::StoredKey;
 use strongroom_protocol::proto::{ConfirmKeyRequest, Consistency, EscrowRequest};
 use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_values::secret::Secret;
@@ -179,10 +179,10 @@ impl Checkins {
             )
         })?;
         let (service, id) = (&self.service, envelope.key_id());
-        if keys::key(&service.node.view()?, id)?.is_none() {
+        if computers::key(&service.node.view()?, id)?.is_none() {
             self.wait_for_quorum().await?;
         }
-        let first = keys::key(&service.node.view()?, id)?;
+        let first = computers::key(&service.node.view()?, id)?;
         // Every other refusal comes before the decryption. Afterwards it would tell that the content is well formed.
         self.holdings(sender).await?;
         let is_first = first.is_none();
@@ -401,7 +401,7 @@ impl Checkins {
         Ok(self.service.node.wait_applied(receipt.unwrap_or_default().index).await?)
     }
 
-    async fn confirm(&self, sender: &CheckinSender, current: &MachineKeyState) -> Result<(), ServiceError> {
+    async fn confirm(&self, sender: &CheckinSender, current: &StoredKey) -> Result<(), ServiceError> {
         let message = ConfirmKeyRequest {
             request_id: Uuid::new_v4().to_string(),
             machine: current.key.machine.to_string(),
@@ -423,7 +423,7 @@ impl Checkins {
 }
 
 impl CheckinSender {
-    fn has_escrowed(&self, known: &MachineKeyState) -> bool {
+    fn has_escrowed(&self, known: &StoredKey) -> bool {
         known.key.escrowed_by == self.caller.identity
     }
 

@@ -1,10 +1,11 @@
 //! The rules of a check-in: the changes that a sender may make to the keys of a machine.
 
+use std::sync::Arc;
+
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::computers::reported::contact::is_contact_due;
-use strongroom_domain::computers::{self, Computer, MachineRecord};
-use strongroom_domain::keys::KeyRecord;
-use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::computers::{self, Access, Computer, all_keys_of};
+use strongroom_domain::keys::{KeyRecord, StoredKey};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_values::ids::{DeviceId, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_values::key_state::KeyState;
@@ -23,26 +24,29 @@ const RECENT_MS: u64 = 90 * DAY_MS;
 
 /// The stored facts about the machine of a check-in.
 pub(super) struct MachineHoldings {
-    pub machine: Option<MachineRecord>,
-    pub keys: Vec<MachineKeyState>,
+    pub machine: Option<Arc<Computer>>,
+    pub keys: Vec<StoredKey>,
     last_contact: Option<Timestamp>,
-    /// `None` for an unknown machine.
-    access: Option<Computer>,
+
     /// The sender, unless its certificate was issued by hand.
     device: Option<DeviceId>,
 }
 
 impl MachineHoldings {
+    fn access(&self) -> Option<&Access> {
+        self.machine.as_ref().map(|machine| &machine.access)
+    }
+
     pub fn read(rows: &dyn Rows, id: &MachineId, sender: &Caller) -> Result<Self, StateError> {
         let machine = computers::machine(rows, id)?;
-        let access = machine.as_ref().map(|known| Computer::read(rows, &known.id));
+
         Ok(Self {
             keys: machine
                 .as_ref()
                 .map(|machine| all_keys_of(rows, &machine.id))
                 .transpose()?
                 .unwrap_or_default(),
-            access: access.transpose()?,
+
             device: sender.source.device(),
             machine,
             last_contact: computers::last_contact(rows, id)?.map(|contact| contact.at),
@@ -50,10 +54,10 @@ impl MachineHoldings {
     }
 
     /// The stored key with this secret. Of several it is the first, so a later copy never settles its rotation.
-    pub fn key_with(&self, secret: Fingerprint) -> Option<&MachineKeyState> {
+    pub fn key_with(&self, secret: Fingerprint) -> Option<&StoredKey> {
         let same = self.keys.iter().filter(|known| known.key.fingerprint == secret);
         // A BitLocker key gives way to its copy under the id of its protector.
-        let gives_way = |known: &MachineKeyState| {
+        let gives_way = |known: &StoredKey| {
             known.key.kind == SecretKind::BitlockerPassword && known.history.replaced_by.is_some()
         };
         same.min_by_key(|known| {
@@ -99,7 +103,7 @@ impl MachineHoldings {
 
     /// Whether to confirm `current`, which retires older keys. No escrow can add an older key, so the answer still
     /// holds when the confirmation is applied.
-    pub fn should_confirm(&self, sender: &CheckinSender, current: &MachineKeyState) -> bool {
+    pub fn should_confirm(&self, sender: &CheckinSender, current: &StoredKey) -> bool {
         // It may be an error text, and a fleet's real passphrases can be on that volume too.
         let may_be_text =
             current.key.kind == SecretKind::Generic && current.key.volume.as_str() == VolumeId::DOUBTFUL;
@@ -107,14 +111,14 @@ impl MachineHoldings {
             return false;
         }
         let older = || self.keys.iter().filter(|known| current.follows(known));
-        let is_of_volume = |known: &&MachineKeyState| known.key.volume.is_same(&current.key.volume);
+        let is_of_volume = |known: &&StoredKey| known.key.volume.is_same(&current.key.volume);
         let mut at_stake = older().filter(|known| is_of_volume(known) || known.key.volume.is_of_directory());
         // Any laptop of the fleet may be the sender, so a fleet key retires keys only to settle a rotation.
-        let is_due = |known: &MachineKeyState| sender.proof != CheckinProof::FleetKey || self.is_owed(known);
-        if let Some(access) = self.access.as_ref().filter(|_| self.device.is_some()) {
+        let is_due = |known: &StoredKey| sender.proof != CheckinProof::FleetKey || self.is_owed(known);
+        if let Some(access) = self.access().filter(|_| self.device.is_some()) {
             // Apply retires only the keys that this device has proved.
-            let holds = |known: &MachineKeyState| access.may_confirm_or_retire(self.device, known.key.id);
-            let is_replaced = |known: &&MachineKeyState| {
+            let holds = |known: &StoredKey| access.may_confirm_or_retire(self.device, known.key.id);
+            let is_replaced = |known: &&StoredKey| {
                 (is_of_volume(known) && is_due(known))
                     || (known.key.volume.is_of_directory() && self.is_owed(known))
             };
@@ -129,14 +133,14 @@ impl MachineHoldings {
 
     /// Whether a device that uses `current` must make a new key. Debts for other secrets do not count: the device
     /// may be unable to settle them, and would rotate for ever.
-    pub fn must_rotate(&self, current: &MachineKeyState) -> bool {
+    pub fn must_rotate(&self, current: &StoredKey) -> bool {
         let mut copies = self.keys.iter().filter(|known| known.key.fingerprint == current.key.fingerprint);
         current.key.state == KeyState::Retired || copies.any(|known| self.is_owed(known))
     }
 
     /// Whether a repeated check-in is worth a log entry.
-    pub fn is_news(&self, current: &MachineKeyState, user: Option<&UserName>, now: Timestamp) -> bool {
-        let is_new = match &self.access {
+    pub fn is_news(&self, current: &StoredKey, user: Option<&UserName>, now: Timestamp) -> bool {
+        let is_new = match self.access() {
             Some(access) => {
                 let is_news_of_key =
                     current.key.state.is_disputed_or_withdrawn() || access.is_only_imported(&current.key);
@@ -145,39 +149,39 @@ impl MachineHoldings {
                     || access.life.retirement().is_some()
                     || user.is_some_and(|user| access.is_new_sign_in(self.device, user, now))
             }
-            None => {
-                self.machine.as_ref().zip(user).is_some_and(|(machine, user)| !machine.users.contains(user))
-            }
+            None => self
+                .machine
+                .as_ref()
+                .zip(user)
+                .is_some_and(|(machine, user)| !machine.access.users().contains(user)),
         };
         is_new || is_contact_due(self.last_contact, now)
     }
 
     /// Whether `key` still has the name that an import gave its volume.
     pub fn has_imported_volume(&self, key: &KeyRecord) -> bool {
-        self.access.as_ref().is_some_and(|access| access.is_only_imported(key))
+        self.access().is_some_and(|access| access.is_only_imported(key))
     }
 
     /// Whether to tell the cluster that `current` is in use although it is or was replaced. That is how it finds clones.
-    pub fn is_used_again(&self, sender: &CheckinSender, current: &MachineKeyState, now: Timestamp) -> bool {
-        let is_of_clone = |access: &Computer| {
+    pub fn is_used_again(&self, sender: &CheckinSender, current: &StoredKey, now: Timestamp) -> bool {
+        let is_of_clone = |access: &Access| {
             access.used_again(now).any(|key| key == current.key.id) && is_contact_due(self.last_contact, now)
         };
         // Any laptop of a fleet may know an old key, and must not put it back into use.
         sender.proof != CheckinProof::FleetKey
             && self
-                .access
-                .as_ref()
+                .access()
                 .is_some_and(|access| current.history.replaced_by.is_some() || is_of_clone(access))
     }
 
-    fn is_taken_over(&self, known: &MachineKeyState) -> bool {
-        self.access.as_ref().is_some_and(|access| access.confirmed.contains(&known.key.id))
+    fn is_taken_over(&self, known: &StoredKey) -> bool {
+        self.access().is_some_and(|access| access.confirmed.contains(&known.key.id))
     }
 
     /// Whether the name in a check-in is worth a log entry.
     pub fn is_new_label(&self, label: &MachineLabel) -> bool {
-        !label.is_blank()
-            && self.access.as_ref().is_some_and(|access| access.is_new_label(self.device, label))
+        !label.is_blank() && self.access().is_some_and(|access| access.is_new_label(self.device, label))
     }
 
     /// When the newest recovery key was escrowed.
@@ -189,13 +193,13 @@ impl MachineHoldings {
             .max()
     }
 
-    fn unreplaced(&self) -> impl Iterator<Item = &MachineKeyState> {
+    fn unreplaced(&self) -> impl Iterator<Item = &StoredKey> {
         self.keys.iter().filter(|known| {
             known.history.replaced_by.is_none() && !known.key.state.is_disputed_or_withdrawn()
         })
     }
 
-    fn is_owed(&self, known: &MachineKeyState) -> bool {
+    fn is_owed(&self, known: &StoredKey) -> bool {
         self.machine.as_ref().is_some_and(|machine| known.owes_since(machine).is_some())
     }
 }
@@ -233,14 +237,14 @@ mod tests {
                 escrowed_by: sender.caller.identity.clone(),
                 position: LogPosition { term: 1, index },
             };
-            let history = KeyHistory { key_id: key.id, disclosed_at, retired_at: None, replaced_by: None };
-            MachineKeyState { key, history }
+            let history = KeyHistory { disclosed_at, retired_at: None, replaced_by: None };
+            StoredKey { history, ..key.into() }
         };
         let held = MachineHoldings {
-            machine: Some(MachineRecord::first_heard_of(testing::machine(), Timestamp(1))),
+            machine: Some(Computer::first_heard_of(testing::machine(), Timestamp(1)).into()),
             keys: vec![stored(1, KeyState::Disclosed, Some(Timestamp(1))), stored(2, KeyState::Active, None)],
             last_contact: None,
-            access: None,
+
             device: None,
         };
         held.should_confirm(&sender, &held.keys[1])

@@ -223,8 +223,8 @@ impl Service {
         let freshness = self.fresh(request.consistency).await?;
         let machine = MachineId::called(&request.machine)?;
         let computer = self.computer(members, machine, as_of, names_users(role)).await?;
-        let Bundle { changes, contact, compliance, .. } = &*computer.bundle;
-        let (record, contact) = (compliance.as_ref(), contact.as_ref());
+        let Bundle { machine, changes, contact, .. } = &*computer.bundle;
+        let (record, contact) = (machine.report.as_ref(), contact.as_ref());
         // Only the state is known for past times. The document is always the newest.
         let state = match as_of {
             Some(at) => StateAt::then(changes, contact, at),

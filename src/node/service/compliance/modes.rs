@@ -6,7 +6,7 @@ use std::sync::Arc;
 use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::mode::{AgentMode, ModeDecision, ModeSubject};
 use strongroom_domain::compliance::{self, CompliancePolicy};
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::policy;
 use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::state::RowsExt as _;
@@ -52,8 +52,8 @@ impl Service {
         loop {
             let rules = rules.clone();
             let count_page = move |view: &View| {
-                let page: Vec<MachineRecord> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
-                for MachineRecord { id, .. } in page.iter().filter(|machine| !machine.id.is_stand_in()) {
+                let page: Vec<Computer> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
+                for Computer { id, .. } in page.iter().filter(|machine| !machine.id.is_stand_in()) {
                     counts.add(&rules.0, &rules.1, &ModeSubject::read(view, id, id)?);
                 }
                 Ok((counts, page.last().map(|last| last.id.row_key())))

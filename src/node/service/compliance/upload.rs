@@ -8,18 +8,16 @@ use std::sync::Arc;
 use futures_util::{StreamExt as _, stream};
 use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::upload::{COMPLIANCE_BATCH_MAX, Contact, UploadOutcome};
-use strongroom_domain::computers::devices::agent_record::AgentRecord;
 use strongroom_domain::computers::names::domain_by;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::computers::reported::agent::AgentReport;
 use strongroom_domain::computers::reported::{ComplianceDocument, MachineReport, Merged};
 use strongroom_domain::dispatch::{Action, Reply};
-use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::{approvals, computers};
 use strongroom_protocol::proto::{
-    PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse, WaitingUsers,
+    self, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse, WaitingUsers,
 };
-use strongroom_protocol::{proto, wording};
+use strongroom_protocol::wording;
 use strongroom_store::view::View;
 use strongroom_values::ids::Role;
 use strongroom_values::refusal::Refusal;
@@ -168,10 +166,14 @@ impl Service {
             let repeats_users = is_importer && approvals::is_on(view)?;
             let contact = |report: &MachineReport| {
                 let (machine, digest) = (&report.machine, report.digest());
-                let stored = || AgentRecord::read(view, &machine.row_key());
+
                 let is_known = (!repeats_users || report.users.is_empty())
                     && computers::is_last_report(view, machine, &digest)?
-                    && stored()?.and_then(|record| record.report) == own;
+                    && computers::required(view, machine)?
+                        .agent
+                        .as_ref()
+                        .and_then(|agent| agent.report.as_ref())
+                        == own.as_ref();
                 Ok(is_known.then(|| Contact { machine: machine.clone(), at: report.at, digest }))
             };
             let contacts = reports.iter().map(contact).collect::<Result<Vec<_>, NodeError>>()?;

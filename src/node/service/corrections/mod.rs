@@ -75,9 +75,9 @@ impl Service {
         let read = self.read_state(move |view| {
             let (page, policy): (Vec<Computer>, _) =
                 (view.rows(&[], Some(after.as_bytes()), PAGE_ROWS)?, policy::policy(view)?);
-            let next = page.last().filter(|_| page.len() == PAGE_ROWS).map(|last| last.machine.to_string());
+            let next = page.last().filter(|_| page.len() == PAGE_ROWS).map(|last| last.id.to_string());
             let mut machines = Vec::new();
-            for access in &page {
+            for Computer { access, .. } in &page {
                 machines.extend(facts::departure(view, access, &policy, now())?);
             }
             Ok(ListDeparturesResponse { machines, next: next.unwrap_or_default() })

@@ -4,8 +4,7 @@
 use strongroom_domain::audit::facts::Facts;
 use strongroom_domain::audit::{self, AUDIT_PAGE_MAX, Event as _};
 use strongroom_domain::computers::past::MachinePast;
-use strongroom_domain::computers::reported::ComplianceRecord;
-use strongroom_domain::computers::{self, Computer, ComputerEvent, MachineRecord};
+use strongroom_domain::computers::{Computer, ComputerEvent};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::Action;
 use strongroom_domain::filing::KeyEvent;
@@ -56,8 +55,9 @@ impl Service {
                     (found, Vec::new(), last.map_or_else(|| AT_MACHINES.to_owned(), |id| id.to_string()))
                 }
                 Some(after) => {
-                    let is_named = |row: &Computer| Ok(row.rests_on(import) || row.labels_rest_on(import));
-                    let (found, last) = page(view, after.as_bytes(), is_named, |row| row.machine.clone())?;
+                    let is_named =
+                        |row: &Computer| Ok(row.access.rests_on(import) || row.access.labels_rest_on(import));
+                    let (found, last) = page(view, after.as_bytes(), is_named, |row| row.id.clone())?;
                     (Vec::new(), found, last.map(|id| format!("{AT_MACHINES}{id}")).unwrap_or_default())
                 }
             })
@@ -95,10 +95,10 @@ impl Service {
         let read = self.read_state(move |view| {
             let names = UserNames::in_force(view, &meant)?;
             let all: Vec<_> = names.iter().cloned().collect();
-            let is_named = |machine: &MachineRecord| {
-                let report = view.row::<ComplianceRecord>(&machine.key())?.map(|record| record.report.users);
-                Ok(machine.users.iter().chain(report.iter().flatten()).any(|user| all.contains(user))
-                    || computers::access(view, &machine.id)?.is_some_and(|access| access.mentions(&all))
+            let is_named = |machine: &Computer| {
+                let mut reported = machine.report.iter().flat_map(|record| &record.report.users);
+                Ok(reported.any(|user| all.contains(user))
+                    || machine.access.mentions(&all)
                     || MachinePast::read(view, &machine.id)?.mentions(&all))
             };
             let found = page(view, after.as_bytes(), is_named, |machine| machine.id.clone())?;

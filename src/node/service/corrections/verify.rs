@@ -2,9 +2,9 @@
 
 use strongroom_domain::computers::keys::in_use;
 use strongroom_domain::computers::names::resolve;
-use strongroom_domain::computers::{self, Computer};
+use strongroom_domain::computers::{self, Access};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
 use strongroom_values::deposit::ImportedDeposit;
@@ -51,7 +51,7 @@ fn verify_one(
     let mut copies = Vec::new();
     // A secret with very many copies may not list this one.
     for id in deposit.key_id.into_iter().chain(secret.keys.iter().copied()) {
-        let Some(key) = keys::key(rows, id)?.filter(|key| key.fingerprint == secret.fingerprint) else {
+        let Some(key) = computers::key(rows, id)?.filter(|key| key.fingerprint == secret.fingerprint) else {
             continue;
         };
         let is_meant = match deposit.key_id {
@@ -96,20 +96,20 @@ fn verify_one(
                 format!("the key is stored for computer {}", key.machine)
             }
             () if key.machine.has_host_of(&deposit.machine)
-                && Computer::read(rows, &key.machine)?.awaits_import(&key) =>
+                && Access::read(rows, &key.machine)?.awaits_import(&key) =>
             {
                 "it is withheld until it is imported again".to_owned()
             }
             () => String::new(),
         };
-        let is_covered = |access: Computer| in_use::is_covered(rows, &access.life, id);
+        let is_covered = |access: Access| in_use::is_covered(rows, &access.life, id);
         let is_retired = computers::access(rows, &key.machine)?.map_or(Ok(false), is_covered)?;
         VerifiedKey { is_there: true, remark, is_retired }
     })
 }
 
 fn why_absent(rows: &dyn Rows, id: Option<KeyId>, secret: &SecretRecord) -> Result<&'static str, StateError> {
-    Ok(match id.map(|id| keys::key(rows, id)).transpose()?.flatten() {
+    Ok(match id.map(|id| computers::key(rows, id)).transpose()?.flatten() {
         Some(_) => "a different key is stored under this key ID",
         None if secret.is_purged() && id.is_some_and(|id| secret.former_ids.contains(&id)) => {
             "this key was purged"

@@ -5,13 +5,14 @@ use std::mem::take;
 use std::time::Duration;
 
 use strongroom_domain::callers::denial::Denial;
+use strongroom_domain::computers;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::computers::names::resolve;
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::escrow::{Escrowed, SEALED_OVERHEAD_MAX_BYTES};
 use strongroom_domain::imports::StatedUsers;
 use strongroom_domain::imports::key_rows::{ESCROWS_PER_ENTRY_MAX, EscrowAnswer, ImportedKey};
-use strongroom_domain::keys::{self, SEALED_PER_ENTRY_MAX_BYTES};
+use strongroom_domain::keys::SEALED_PER_ENTRY_MAX_BYTES;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::{
     EscrowManyAnswer, EscrowManyResponse, EscrowRequest, KeptRecord, WaitingUsers,
@@ -158,7 +159,7 @@ impl Service {
     ) -> Result<MachineId, NodeError> {
         let fingerprint = keyring.fingerprint(&deposit.secret);
         if let Some(id) = deposit.key_id.filter(|_| !says_more)
-            && let Some(holder) = keys::key(&self.node.view()?, id)?
+            && let Some(holder) = computers::key(&self.node.view()?, id)?
             && holder.fingerprint != fingerprint
             && !holder.state.is_disputed_or_withdrawn()
             && !holder.machine.is_stand_in()
@@ -212,7 +213,7 @@ impl Service {
             return Ok(());
         }
         let view = self.node.view()?;
-        if let Some(stored) = key_id.map(|id| keys::key(&view, id)).transpose()?.flatten()
+        if let Some(stored) = key_id.map(|id| computers::key(&view, id)).transpose()?.flatten()
             && resolve(&view, &label.machine, &label.domain)?.id() == stored.machine
             && label.place(&view)?.id() != stored.machine
         {

@@ -10,7 +10,7 @@ use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::reveals::many::{
     self, ASKED_PER_ENTRY_MAX, AskMany, ManyRequest, Omission, Page, RevealMany,
 };
-use strongroom_domain::{keys, policy};
+use strongroom_domain::{computers, policy};
 use strongroom_protocol::proto::{
     AskManyRequest, AskManyResponse, LeftOutKey, RevealManyRequest, RevealManyResponse, RevealedKey,
 };
@@ -301,7 +301,7 @@ fn open_page(
     let (keyring, mut keys) = (node.keyring_in(view)?, Vec::new());
     for id in ids {
         // It was purged a moment ago.
-        let Some(key) = keys::key(view, id)? else { continue };
+        let Some(key) = computers::key(view, id)? else { continue };
         // The id may have gone to another secret or machine since the page was audited.
         if many.is_older_than(view, &key)? {
             left_out.push((key.machine, Some(id), Omission::Newer));

@@ -12,13 +12,13 @@ use strongroom_domain::callers::reason::Reason;
 use strongroom_domain::callers::{Operation, must_name_user};
 use strongroom_domain::computers::scope::Members;
 use strongroom_domain::dispatch::{Action, Command, Reply};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
-use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::reveals::journal::{DegradedAsk, JournalEntry, JournalEvent};
 use strongroom_domain::reveals::{ApprovalAsked, Reveal};
 use strongroom_domain::search::find::{FoundKeys, Query};
-use strongroom_domain::{approvals, policy, search};
+use strongroom_domain::{approvals, computers, policy, search};
 use strongroom_protocol::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
@@ -101,7 +101,7 @@ impl Service {
     ) -> Result<CustodyResponse, ServiceError> {
         let members = self.authorize_within(caller, Operation::Custody)?;
         if members.is_limited()
-            && keys::key(&members.over(&self.node.view()?), request.key_id.parse()?)?.is_none()
+            && computers::key(&members.over(&self.node.view()?), request.key_id.parse()?)?.is_none()
         {
             return Err(ServiceError::not_found("no computer in your groups has a key with this ID")
                 .with_hint("check the ID, or ask somebody whose role covers that computer"));
@@ -479,7 +479,7 @@ impl Service {
     pub(super) async fn sealed_key(&self, key_id: KeyId) -> Result<Option<SealedKey>, NodeError> {
         let read = move |node: &Consensus| {
             let view = node.view()?;
-            let Some(key) = keys::key(&view, key_id)? else { return Ok(None) };
+            let Some(key) = computers::key(&view, key_id)? else { return Ok(None) };
             let keyring = node.keyring_in(&view)?;
             Ok(Some(SealedKey { key, keyring }))
         };

@@ -8,14 +8,13 @@ use std::time::Duration;
 use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::ReportRules;
 use strongroom_domain::computers::scope::Members;
-use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::keys::StoredKey;
 use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::reports::census::{LineOrder, MachineLine, MachinePortrait, TREND_WEEKS};
-pub use strongroom_domain::reports::kept::KeptCensus;
 use strongroom_domain::reports::kept::{DetailCounts, DetailFilter, Figures, ListPage};
 use strongroom_domain::reports::{Bundle, Condition, MachineFilter, MachineQuery};
 use strongroom_domain::state::StateError;
-use strongroom_domain::{computers, keys, policy};
+use strongroom_domain::{computers, policy};
 use strongroom_store::StoreError;
 use strongroom_store::view::View;
 use strongroom_values::ids::{MachineId, Timestamp};
@@ -30,6 +29,7 @@ use crate::raft::{NodeError, on_own_thread};
 use crate::service::authz::{Caller, stopping};
 use crate::service::serving::spawn;
 use crate::service::{Service, ServiceError, now};
+pub use strongroom_domain::reports::kept::KeptCensus;
 
 /// How often a visitor looks whether the first count is done.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -204,8 +204,8 @@ impl Service {
         if !names_users(role) {
             portrait.line.users.clear();
             portrait.line.user_names.clear();
-            bundle.machine.users.clear();
-            bundle.compliance.iter_mut().for_each(|record| record.report.users.clear());
+            bundle.machine.access.assignments.clear();
+            bundle.machine.report.iter_mut().for_each(|record| record.report.users.clear());
         }
         Ok((portrait, bundle))
     }
@@ -215,10 +215,11 @@ impl Service {
     ///
     /// # Errors
     /// If the state cannot be read.
-    pub fn shown_at(&self, known: &MachineKeyState) -> Result<Option<Timestamp>, ServiceError> {
+    pub fn shown_at(&self, known: &StoredKey) -> Result<Option<Timestamp>, ServiceError> {
         // The keys of a report have no fingerprints.
         let view = self.node.view()?;
-        let secret = keys::key(&view, known.key.id)?.map(|key| SecretRecord::read(&view, key.fingerprint));
+        let secret =
+            computers::key(&view, known.key.id)?.map(|key| SecretRecord::read(&view, key.fingerprint));
         let secret = secret.transpose()?.filter(|secret| !secret.keys.is_empty());
         Ok(secret.map_or(known.history.disclosed_at, |secret| secret.seen_at))
     }

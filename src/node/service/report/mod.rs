@@ -80,7 +80,7 @@ impl ReportSource {
 }
 
 /// A machine, and its rows in the computer report.
-pub(super) struct Computer {
+pub(super) struct ComputerReport {
     pub bundle: Box<Bundle>,
     pub rows: Vec<ReportRow>,
 }
@@ -202,7 +202,7 @@ impl Service {
         id: MachineId,
         as_of: Option<Timestamp>,
         names_users: bool,
-    ) -> Result<Computer, ServiceError> {
+    ) -> Result<ComputerReport, ServiceError> {
         let ReportSource { data: SourceData::Machine(mut bundle), rules, .. } =
             self.one_machine(members, id, as_of).await?
         else {
@@ -216,12 +216,12 @@ impl Service {
             stale_days: None,
             names_users,
         };
-        if let Some(record) = bundle.compliance.as_mut().filter(|_| !names_users) {
+        if let Some(record) = bundle.machine.report.as_mut().filter(|_| !names_users) {
             record.report.users.clear();
         }
         let rows = ReportBuilder::new(query, rules).add(&bundle);
         let rows = rows.into_iter().map(|row| ReportRow { cells: cells(row) }).collect();
-        Ok(Computer { bundle, rows })
+        Ok(ComputerReport { bundle, rows })
     }
 }
 

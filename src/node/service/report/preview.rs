@@ -8,7 +8,7 @@ use strongroom_domain::compliance::mode::{AgentMode, ModeSubject};
 use strongroom_domain::compliance::{self, CompliancePolicy};
 use strongroom_domain::computers::exemption::Exemption;
 use strongroom_domain::computers::reported::ComplianceRecord;
-use strongroom_domain::computers::{self, Computer, MachineRecord};
+use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::policy;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::{PatternSet, PatternTargets, is_of_people};
@@ -142,7 +142,7 @@ impl Service {
                 let bundle = bundle?;
                 let lines = [&old, &new].map(|rules| MachineLine::judge(&bundle, &query, rules));
                 let [Some(before), Some(after)] = lines else { continue };
-                let reported = (bundle.compliance.as_ref(), bundle.exemption.as_ref());
+                let reported = (bundle.machine.report.as_ref(), bundle.exemption.as_ref());
                 effects.count_settings(
                     [&old.present.policy, &new.present.policy],
                     (&after.machine, &bundle.mode_subject()),
@@ -206,12 +206,12 @@ impl Service {
             let rules = rules.clone();
             let read = move |view: &View| {
                 let (any, [was_guarded, is_guarded], old, new, compliance, added) = &*rules;
-                let page: Vec<MachineRecord> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
+                let page: Vec<Computer> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
                 for machine in &page {
-                    let access = Computer::read(view, &machine.id)?;
-                    let targets = PatternTargets::read(view, new, &access, now())?;
+                    let access = &machine.access;
+                    let targets = PatternTargets::read(view, new, access, now())?;
                     let (was, is) =
-                        (was_guarded.lists(view, old, &access, now())?, is_guarded.matches(&targets));
+                        (was_guarded.lists(view, old, access, now())?, is_guarded.matches(&targets));
                     if any.matches(&targets) {
                         unmatched.retain(|_, pattern| !pattern.matches(&targets));
                     }

@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use serde::Serialize;
+use strongroom_domain::computers;
 use strongroom_domain::computers::scope::Members;
-use strongroom_domain::keys;
 use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder, ReportKind};
 use strongroom_domain::trail::query::{Filter, Window};
 use strongroom_lists::csv::csv_line;
@@ -232,7 +232,7 @@ impl ReportSender {
                 if !request.passes(&view, filter).map_err(NodeError::State)? {
                     continue;
                 }
-                let key = keys::key(&view, request.key_id).map_err(NodeError::State)?;
+                let key = computers::key(&view, request.key_id).map_err(NodeError::State)?;
                 // As of the report's own index: this view may be newer.
                 let key = key.filter(|key| key.position.index <= index);
                 rows.push(request.row(key.map(|key| key.kind)));

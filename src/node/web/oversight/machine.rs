@@ -6,7 +6,6 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::mode::ModeDecision;
-use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::reported::VolumeState;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::Bundle;
@@ -110,7 +109,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
     let keys = keys.iter().take(LISTED_MAX).enumerate();
     let keys: Vec<_> =
         keys.map(|(place, (key, state))| describe_key(by, &line, key, *state, place < PROVED_MAX)).collect();
-    let life = bundle.access.as_ref().filter(|_| past.is_none()).map(|access| &access.life);
+    let life = past.is_none().then_some(&bundle.machine.access.life);
     let has_mode = past.is_none() && !bundle.is_mac() && life.is_none_or(|life| life.retirement().is_none());
     Ok(MachineAnswer {
         mode: if has_mode { Some(by.service().agent_mode(line.machine.clone()).await?) } else { None },
@@ -121,7 +120,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
         make: description.make,
         model: description.model,
         os: description.os,
-        serial: bundle.access.as_ref().and_then(|access| access.serial.clone()).map(String::from),
+        serial: bundle.machine.access.serial.clone().map(String::from),
         last_contact: bundle.contact.as_ref().filter(|_| past.is_none()).map(|contact| UtcTime(contact.at)),
         is_revoked: line.is_revoked,
         lost: life.is_some_and(|life| life.loss.is_some()),
@@ -132,7 +131,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
             .map(|volume| describe_volume(volume, &line))
             .collect(),
         history: history(by, &bundle, past)?,
-        tpm: bundle.access.as_ref().filter(|_| past.is_none()).and_then(Computer::known_tpm),
+        tpm: bundle.machine.access.known_tpm().filter(|_| past.is_none()),
         agent: agent_facts(&bundle).filter(|_| past.is_none()),
     })
 }
@@ -212,18 +211,16 @@ fn history(
         let causes = reader.phrase("disclosed", &[("key", &detail)]);
         events.extend(seen_at.map(|at| event(at, "key-disclosed", causes)));
     }
-    if let Some(Computer { life, .. }) = &bundle.access {
-        for retirement in bundle.past.retirements().chain(&life.retirements) {
-            events.push(event(retirement.since, "retired", String::new()));
-            events.extend(retirement.until.map(|until| event(until, "reactivated", String::new())));
-        }
-        events.extend(life.loss.as_ref().map(|loss| event(loss.at, "lost", String::new())));
+    let life = &bundle.machine.access.life;
+    for retirement in bundle.past.retirements().chain(&life.retirements) {
+        events.push(event(retirement.since, "retired", String::new()));
+        events.extend(retirement.until.map(|until| event(until, "reactivated", String::new())));
     }
+    events.extend(life.loss.as_ref().map(|loss| event(loss.at, "lost", String::new())));
     for (loss, until) in bundle.past.losses() {
         events.push(event(loss.at, "lost", String::new()));
         // The end of a retirement at the same time is already listed.
-        let mut retirements = bundle.access.iter().flat_map(|access| &access.life.retirements);
-        if retirements.all(|retirement| retirement.until != Some(until)) {
+        if life.retirements.iter().all(|retirement| retirement.until != Some(until)) {
             events.push(event(until, "reactivated", String::new()));
         }
     }

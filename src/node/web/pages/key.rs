@@ -10,7 +10,7 @@ use qrcodegen::{QrCode, QrCodeEcc};
 use strongroom_domain::callers::denial::{Denial, DenialCause};
 use strongroom_domain::callers::reason::Reason;
 use strongroom_domain::compliance::mode::AgentMode;
-use strongroom_domain::keys;
+use strongroom_domain::computers;
 use strongroom_domain::reveals::Reveal;
 use strongroom_protocol::proto::{FindRequest, RecoverRequest, RecoverResponse, RevealWarning};
 use strongroom_values::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
@@ -122,7 +122,7 @@ async fn is_report_only(v: &PageRequest, machine: &str) -> bool {
 
 /// Whether a package is stored with a key. If this replica lacks the key, another node has revealed it.
 async fn stores_package(v: &PageRequest, to: &Identity, key_id: KeyId) -> bool {
-    if let Some(key) = v.service().node.view().ok().and_then(|view| keys::key(&view, key_id).ok()?) {
+    if let Some(key) = v.service().node.view().ok().and_then(|view| computers::key(&view, key_id).ok()?) {
         return key.sealed_package.is_some();
     }
     let query = FindRequest { key_id_prefix: key_id.to_string(), ..FindRequest::default() };

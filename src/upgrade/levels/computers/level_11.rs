@@ -5,12 +5,12 @@
 use strongroom_domain::cluster;
 use strongroom_domain::computers::devices::enrolled::devices_of;
 use strongroom_domain::computers::devices::system_volume::{SystemVolume, system_volume_of};
-use strongroom_domain::computers::{self, Computer, MachineRecord};
-use strongroom_domain::keys::rotation::keys_of;
+use strongroom_domain::computers::{self, Access, Computer, keys_of};
 use strongroom_domain::keys::sources::UNRECORDED;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_values::ids::{Identity, Role, Timestamp};
 
+use crate::load::ListedUsers;
 use crate::old::access::{Evidence, OldAssignment, OldSource};
 
 /// The time that older releases gave to users who were imported from a table of computers.
@@ -18,13 +18,14 @@ const NEVER_SEEN: Timestamp = Timestamp(0);
 
 pub(super) fn convert(
     rows: &dyn Rows,
-    machine: &MachineRecord,
-    access: &mut Computer,
+    machine: &Computer,
+    ListedUsers(users): ListedUsers,
+    access: &mut Access,
 ) -> Result<Evidence, StateError> {
     let mut evidence = Evidence::default();
     let reported = computers::compliance(rows, &machine.id)?;
-    if let Some(imported) = computers::inventory(rows, &machine.id)? {
-        access.note_name(&imported.description.name);
+    if let Some(imported) = &machine.inventory {
+        access.note_name(&imported.name);
     }
     if let Some(record) = &reported {
         access.note_name(&record.report.name);
@@ -34,7 +35,7 @@ pub(super) fn convert(
             is_checked: false,
         });
     }
-    if machine.users.is_empty() {
+    if users.is_empty() {
         return Ok(evidence);
     }
     let (keys, contact) = (keys_of(rows, &machine.id)?, computers::last_contact(rows, &machine.id)?);
@@ -45,7 +46,7 @@ pub(super) fn convert(
         let (known, _) = access.first_call(rows, (device.id(), &identity), &keys, device.enrolled_at)?;
         access.devices.push(known);
     }
-    for (user, &seen) in machine.users.iter().zip(&machine.users_seen_at) {
+    for &(ref user, seen) in &users {
         let reported_at =
             reported.as_ref().filter(|record| record.report.users.contains(user)).map(|record| record.at);
         // A direct escrow updates the last contact; an import does not.

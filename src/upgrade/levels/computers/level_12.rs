@@ -3,13 +3,13 @@
 
 use strongroom_domain::computers::devices::enrolled::devices_of;
 use strongroom_domain::computers::devices::installations::{Installation, host_of};
-use strongroom_domain::computers::{self, Computer};
+use strongroom_domain::computers::{self, Access};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::ties::assignments::AssignedBy;
 use strongroom_values::ids::{DeviceId, EnrolmentKeyId, Timestamp};
 
 pub(super) fn infer_installations(
-    computer: &mut Computer,
+    computer: &mut Access,
     rows: &dyn Rows,
     raised_at: Timestamp,
 ) -> Result<(), StateError> {
@@ -29,7 +29,7 @@ pub(super) fn infer_installations(
     Ok(())
 }
 
-fn installation_of(computer: &Computer, device: Option<DeviceId>, raised_at: Timestamp) -> Installation {
+fn installation_of(computer: &Access, device: Option<DeviceId>, raised_at: Timestamp) -> Installation {
     let first_call_at = computer.first_check_in_at(device);
     let sign_ins = computer.assignments.iter().filter(|own| own.source == AssignedBy::Device(device));
     let heard_at = sign_ins.map(|own| own.last).fold(first_call_at, Timestamp::max);
@@ -46,11 +46,7 @@ fn installation_of(computer: &Computer, device: Option<DeviceId>, raised_at: Tim
 
 /// Infers which devices are revoked, and which have a computer certificate. Level 12 kept only the newest enrolment
 /// of a name, and revoked the earlier ones.
-fn infer_enrolments(
-    computer: &mut Computer,
-    rows: &dyn Rows,
-    raised_at: Timestamp,
-) -> Result<(), StateError> {
+fn infer_enrolments(computer: &mut Access, rows: &dyn Rows, raised_at: Timestamp) -> Result<(), StateError> {
     let mut enrolled = devices_of(rows, &computer.machine)?;
     enrolled.retain(|record| record.enrolled_at < raised_at);
     for device in computer.devices.clone().iter().filter(|device| !device.is_fleet()) {

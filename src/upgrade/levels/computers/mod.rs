@@ -13,12 +13,13 @@ mod level_12;
 mod ties;
 mod users;
 
-use strongroom_domain::computers::devices::agent_record::AgentRecord;
 use strongroom_domain::computers::keys::in_use;
 use strongroom_domain::computers::life::RetiredBy;
-use strongroom_domain::computers::{self, Computer, MachineRecord};
-use strongroom_domain::dispatch::unchecked::store_computer;
-use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::computers::{
+    self, Access, Computer, add_key, all_keys_of, recent_keys_of, remove_key,
+};
+use strongroom_domain::dispatch::unchecked::store_access;
+use strongroom_domain::keys::StoredKey;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::policy;
 use strongroom_domain::state::keyed::KeyedRow as _;
@@ -29,6 +30,7 @@ use strongroom_values::ids::{LogPosition, Timestamp, UserName};
 use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
 use self::ties::{Records, is_doubted};
+use crate::load::ListedUsers;
 use crate::old::access::{Evidence, KeyEvidence};
 
 const PAGE_MACHINES: usize = 512;
@@ -68,7 +70,7 @@ impl Upgrade {
         Ok(converted)
     }
 
-    fn note_visits(&self, state: &mut dyn State, machine: &MachineRecord) -> Result<(), StateError> {
+    fn note_visits(&self, state: &mut dyn State, machine: &Computer) -> Result<(), StateError> {
         let Some(evidence) = Evidence::read(state, &Evidence::row_key(&machine.id))? else { return Ok(()) };
         for user in users::of(state, &evidence)?.into_iter().filter(users::User::has_signed_in) {
             if self.at.0.saturating_sub(user.own.last.0) < VISIT_DAYS * DAY_MS {
@@ -81,19 +83,21 @@ impl Upgrade {
     fn convert(
         &self,
         state: &mut dyn State,
-        machine: &MachineRecord,
+        machine: &Computer,
         lapse_ms: u64,
     ) -> Result<Assignments, StateError> {
-        let (mut computer, row_key) = (Computer::read(state, &machine.id)?, Evidence::row_key(&machine.id));
+        let (mut computer, row_key) = (machine.access.clone(), Evidence::row_key(&machine.id));
+        let listed = ListedUsers::read(state, &ListedUsers::row_key(&machine.id))?;
+        if listed.is_some() {
+            ListedUsers::delete(state, &ListedUsers::row_key(&machine.id));
+        }
         let evidence = match Evidence::read(state, &row_key)? {
             Some(evidence) => {
                 Evidence::delete(state, &row_key);
                 evidence
             }
-            None if machine.first_seen <= self.raised_at
-                && computers::access(state, &machine.id)?.is_none() =>
-            {
-                level_11::convert(state, machine, &mut computer)?
+            None if machine.first_seen <= self.raised_at => {
+                level_11::convert(state, machine, listed.unwrap_or_default(), &mut computer)?
             }
             None => Evidence::default(),
         };
@@ -130,12 +134,12 @@ impl Upgrade {
             }
         }
         // The upgrade is no call of an agent, so it must not start or end a doubt about the computer's reports.
-        let reported = AgentRecord::read(state, &machine.key())?;
-        store_computer(state, (self.at, self.position), machine, computer)?;
-        match reported {
-            _ if AgentRecord::read(state, &machine.key())? == reported => {}
-            Some(reported) => reported.put(state, &machine.key()),
-            None => AgentRecord::delete(state, &machine.key()),
+        store_access(state, (self.at, self.position), computer)?;
+        computers::change(state, &machine.id, |computer| computer.agent.clone_from(&machine.agent))?;
+        // The loader has stored all keys apart.
+        for stored in recent_keys_of(state, &machine.id)? {
+            remove_key(state, stored.key.id)?;
+            add_key(state, stored, false)?;
         }
         super::past::store_facts(state, machine)?;
         Ok(assignments)
@@ -145,9 +149,9 @@ impl Upgrade {
     fn note_keys_in_use(
         &self,
         state: &mut dyn State,
-        computer: &Computer,
+        computer: &Access,
         evidence: &Evidence,
-        keys: &[MachineKeyState],
+        keys: &[StoredKey],
     ) -> Result<(), StateError> {
         let (life, retirement) = (&computer.life, computer.life.retirement());
         // Level 12 did not record which key was moved in after the retirement, so any key that was ever moved counts.
@@ -171,10 +175,10 @@ impl Upgrade {
 
 fn each_machine(
     state: &mut dyn State,
-    mut visit: impl FnMut(&mut dyn State, &MachineRecord) -> Result<(), StateError>,
+    mut visit: impl FnMut(&mut dyn State, &Computer) -> Result<(), StateError>,
 ) -> Result<(), StateError> {
     let mut after = None;
-    while let page = state.rows::<MachineRecord>(&[], after.as_deref(), PAGE_MACHINES)?
+    while let page = state.rows::<Computer>(&[], after.as_deref(), PAGE_MACHINES)?
         && let Some(last) = page.last()
     {
         after = Some(last.key());

@@ -4,16 +4,15 @@
 //! prevents the tie. That costs an officer's confirmation, or three days of sign-ins.
 
 use strongroom_domain::callers::reason::EndCause;
+use strongroom_domain::computers::access::{OBJECT_KEYS_MAX, ObjectKey};
 use strongroom_domain::computers::devices::TrustLevel;
 use strongroom_domain::computers::listings::{Link, Listing};
-use strongroom_domain::computers::row::{OBJECT_KEYS_MAX, ObjectKey};
-use strongroom_domain::computers::{self, Computer};
+use strongroom_domain::computers::{self, Access, key_of};
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::import_log::undos::lost_undo;
 use strongroom_domain::keys::past::KeyPast;
-use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::sources::{KeySources, UNRECORDED};
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::keys::{KeyRecord, StoredKey};
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_domain::ties::SIGN_IN_DAYS;
 use strongroom_domain::ties::assignments::{
@@ -35,9 +34,9 @@ pub(super) struct Records<'a> {
     pub upgrade: &'a Upgrade,
     /// The policy's `users.lapse_days`.
     pub lapse_ms: u64,
-    pub computer: &'a Computer,
+    pub computer: &'a Access,
     pub evidence: &'a Evidence,
-    pub keys: &'a [MachineKeyState],
+    pub keys: &'a [StoredKey],
     pub pasts: &'a [(KeyId, KeyEvidence)],
 }
 
@@ -173,7 +172,7 @@ impl Records<'_> {
     }
 
     /// Whether nothing is known against the key, whoever asks.
-    fn is_beyond_doubt(&self, MachineKeyState { key, history }: &MachineKeyState) -> bool {
+    fn is_beyond_doubt(&self, StoredKey { key, history, .. }: &StoredKey) -> bool {
         let is_doubted = is_doubted(self.evidence, self.pasts, key.id);
         let is_gone = history.replaced_by.is_some()
             || key.state == KeyState::Withdrawn
@@ -294,7 +293,7 @@ impl Records<'_> {
             && KeyPast::of(self.rows, key.id)?.joined.is_none();
         let is_in_place =
             sources.refiled_at == 0 && !computer.withheld.contains(&key.id) && !self.awaits_undo(key)?;
-        let made_at = keys::origin(self.rows, key.id)?.map(|origin| origin.made_at);
+        let made_at = key_of(self.rows, key.id)?.made_at;
         Ok((is_named && is_only_word && is_of_table && is_in_place).then(|| Tie {
             confirmed_at: made_at.unwrap_or_default(),
             imports: Imports(vec![import]),

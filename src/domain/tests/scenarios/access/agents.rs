@@ -2,8 +2,8 @@
 
 use strongroom_domain::compliance::ComplianceEvent;
 use strongroom_domain::compliance::upload::Contact;
-use strongroom_domain::computers::devices::agent_record::RecoveryCause::{AfterChange, TwiceInAWeek};
-use strongroom_domain::computers::devices::agent_record::{AgentRecord, RecoveryCause};
+use strongroom_domain::computers::devices::agent_record::AgentRecord;
+use strongroom_domain::computers::devices::agent_record::RecoveryCause::{self, AfterChange, TwiceInAWeek};
 use strongroom_domain::computers::reported::DeviceError;
 use strongroom_domain::computers::reported::agent::AgentReport;
 use strongroom_domain::dispatch::{Action, Command};
@@ -11,7 +11,6 @@ use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
 use strongroom_domain::reveals::journal::JournalEntry;
 use strongroom_domain::reveals::journal::degraded::{PendingEntries, Situation, judge_reveal};
-use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::testing::SameBytes;
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_domain::{computers, corrections};
@@ -49,7 +48,7 @@ impl Fleet {
     }
 
     pub(super) fn agent(&self, machine: &str) -> Option<AgentRecord> {
-        AgentRecord::read(&self.replica.state, &id(machine).row_key()).unwrap()
+        computers::machine(&self.replica.state, &id(machine)).unwrap()?.agent.clone()
     }
 
     /// The cause in each audit record of an unusual recovery.

@@ -1,8 +1,7 @@
 //! Devices that chose their own names.
 
-use strongroom_domain::computers;
 use strongroom_domain::computers::devices::{DEVICES_MAX, TrustLevel, enrolled};
-use strongroom_domain::keys::rotation;
+use strongroom_domain::computers::{self, recent_keys_of};
 
 use super::*;
 
@@ -253,7 +252,7 @@ fn a_disk_that_was_first_seen_elsewhere_can_come_home() {
         matches!(fleet.try_to(&named(machine), Action::Escrow(key)), Reply::Escrowed(_))
     };
     assert!(offer(&mut fleet, "PC-2", 1, "removable") && !offer(&mut fleet, "PC-1", 1, "data"));
-    let kept = rotation::recent_keys_of(&fleet.replica.state, &id("PC-1")).unwrap();
+    let kept = recent_keys_of(&fleet.replica.state, &id("PC-1")).unwrap();
     assert!(kept.iter().map(|known| known.key.state).eq([KeyState::Disputed]));
 
     assert!(offer(&mut fleet, "PC-2", 2, "data"));

@@ -13,7 +13,7 @@ use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::day;
-use strongroom_domain::{audit, cluster, keys, policy, revocation};
+use strongroom_domain::{audit, cluster, computers, policy, revocation};
 use strongroom_values::certificates::{ListHeading, ListVersion, list_digest};
 use strongroom_values::ids::LogPosition;
 use strongroom_values::sealed::Fingerprint;
@@ -162,7 +162,7 @@ fn old_nodes_hand_over_only_so_much_and_salvage_brings_the_rest() {
             == Reply::Salvaged(vec![SalvageOutcome::Kept])
     });
     assert_eq!(kept, [true, false, false]);
-    assert!(keys::key(&fleet.replica.state, key_id(2)).unwrap().is_none());
+    assert!(computers::key(&fleet.replica.state, key_id(2)).unwrap().is_none());
 }
 
 #[test]

@@ -32,16 +32,16 @@ use std::sync::Arc;
 use strongroom_domain::access::commands::MachineChange;
 use strongroom_domain::callers::scope::Scope;
 use strongroom_domain::callers::source::{Credential, Source, Subject};
-use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::devices::enrolled::EnrolmentScope;
 use strongroom_domain::computers::names::{domain_by, sealed_for};
 use strongroom_domain::computers::reported::MachineReport;
+use strongroom_domain::computers::{Access, keys_of};
 use strongroom_domain::dispatch::{AccessAction, Action, Command, Reply};
 use strongroom_domain::enrolment::EnrolmentAction;
 use strongroom_domain::escrow::Escrow;
 use strongroom_domain::filing::rotation::ConfirmKey;
 use strongroom_domain::imports::key_rows::ImportedKey;
-use strongroom_domain::keys::rotation::keys_of;
+use strongroom_domain::policy;
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reports::kept::KeptCensus;
 use strongroom_domain::reveals::Reveal;
@@ -51,7 +51,6 @@ use strongroom_domain::salvage::unapplied::Unapplied;
 use strongroom_domain::search::find::Query;
 use strongroom_domain::testing::{self, TestReplica, command, escrow, identity, plain};
 use strongroom_domain::ties::SIGN_IN_DAYS;
-use strongroom_domain::{keys, policy};
 use strongroom_values::ids::{
     DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
 };
@@ -193,7 +192,8 @@ impl Fleet {
 
     #[track_caller]
     fn confirm(&mut self, by: &Caller, number: u128) {
-        let machine = keys::key(&self.replica.state, key_id(number)).unwrap().unwrap().machine;
+        let machine =
+            strongroom_domain::computers::key(&self.replica.state, key_id(number)).unwrap().unwrap().machine;
         self.run(by, Action::ConfirmKey(ConfirmKey { machine, key_id: key_id(number) }));
     }
 
@@ -324,7 +324,7 @@ impl Fleet {
         let gets = |number: &u128| {
             let is_found = found.iter().any(|found| found.key.id == key_id(*number));
             // Whoever had a computer when it was lost may ask for an approval, although the loss has ended the tie.
-            let key = keys::key(state, key_id(*number)).unwrap();
+            let key = strongroom_domain::computers::key(state, key_id(*number)).unwrap();
             let is_lost = key.is_some_and(|key| self.access(key.machine.as_str()).life.loss.is_some());
             for decision in [
                 self.decide(&own, None, *number),
@@ -356,13 +356,13 @@ impl Fleet {
     }
 
     fn state_of(&self, number: u128) -> KeyState {
-        keys::key(&self.replica.state, key_id(number)).unwrap().unwrap().state
+        strongroom_domain::computers::key(&self.replica.state, key_id(number)).unwrap().unwrap().state
     }
 
-    fn access(&self, machine: &str) -> Computer {
+    fn access(&self, machine: &str) -> Access {
         strongroom_domain::computers::access(&self.replica.state, &id(machine))
             .unwrap()
-            .unwrap_or(Computer::none(id(machine)))
+            .unwrap_or(Access::none(id(machine)))
     }
 
     /// The keys of the finding `key-not-proved`.

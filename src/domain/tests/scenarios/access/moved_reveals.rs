@@ -1,14 +1,13 @@
 //! A reveal stays in the reports of every machine that its key has belonged to.
 
-use strongroom_domain::audit::EventKind;
-use strongroom_domain::computers::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::audit::{self, EventKind};
+use strongroom_domain::computers::{self, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::import_log::ImportEvent;
 use strongroom_domain::reports::{AuditedRequest, RecoveryFilter};
 use strongroom_domain::testing::plain;
 use strongroom_domain::trail::query::{Filter, Window};
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
-use strongroom_domain::{audit, keys};
 use strongroom_trail::line::LINE_MAX_BYTES;
 use strongroom_values::limits::USERS_MAX;
 
@@ -116,7 +115,7 @@ fn a_reveal_is_found_after_its_key_has_got_another_id() {
     ask_for(&mut fleet, disputed);
 
     fleet.correct(Correction::RestoreKey { key_id: disputed });
-    assert!(keys::key(&fleet.replica.state, disputed).unwrap().is_none());
+    assert!(computers::key(&fleet.replica.state, disputed).unwrap().is_none());
     fleet.correct(Correction::Rename { machine: id("CEO-1"), to: id("BOARD-1") });
     assert_eq!(requests(&fleet, ["BOARD-1", "OTHER"]), [2, 0]);
     move_key(&mut fleet, key_id(1).beside(&escrow(1).fingerprint), "OWN-PC");

@@ -1,8 +1,8 @@
 //! Names and serial numbers of machines, and the patterns that match them.
 
+use strongroom_domain::computers;
 use strongroom_domain::computers::names::labels::{MachineLabel, NAMES_MAX};
 use strongroom_domain::computers::names::{find_by_name, resolve};
-use strongroom_domain::{computers, keys};
 
 use super::*;
 
@@ -40,7 +40,8 @@ fn a_device_of_another_domain_does_not_take_over_the_short_name_of_a_machine() {
     fleet.escrow(&named("PC-7"), 2, None);
     fleet.import("PC-7", &[(3, None, None)]);
     fleet.import("PC-7.CORP", &[(4, None, None)]);
-    let places = [2, 3, 4].map(|key| keys::key(&fleet.replica.state, key_id(key)).unwrap().unwrap().machine);
+    let places =
+        [2, 3, 4].map(|key| computers::key(&fleet.replica.state, key_id(key)).unwrap().unwrap().machine);
     assert!(places.iter().all(|place| *place == id("pc-7.corp.example")), "{places:?}");
     assert_eq!(fleet.gets(THIEF), [5, 6]);
 }

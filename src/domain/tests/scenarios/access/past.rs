@@ -6,7 +6,7 @@ use strongroom_domain::compliance::exemptions::{DecideExemption, RequestExemptio
 use strongroom_domain::computers::exemption::ExemptionRuling;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::computers::past::{CHANGES_PER_DAY_MAX, MachinePast};
-use strongroom_domain::computers::{self, MachineRecord};
+use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, Cell, MachineFilter, MachineQuery, ReportBuilder};
@@ -66,7 +66,7 @@ impl Fleet {
     }
 
     fn all_bundles(&self) -> Vec<Bundle> {
-        let machines = self.replica.state.all::<MachineRecord>().unwrap().into_iter();
+        let machines = self.replica.state.all::<Computer>().unwrap().into_iter();
         machines.map(|machine| Bundle::read(&self.replica.state, machine).unwrap()).collect()
     }
 

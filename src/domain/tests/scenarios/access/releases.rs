@@ -4,7 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use strongroom_domain::corrections::Correction;
-use strongroom_domain::{audit, keys, salvage};
+use strongroom_domain::{audit, computers, salvage};
 
 use self::Step::*;
 use super::*;
@@ -56,7 +56,7 @@ fn with_ada() -> Fleet {
 fn follow(fleet: &mut Fleet, steps: &[Step]) {
     for step in steps {
         let machine =
-            keys::key(&fleet.replica.state, key_id(1)).unwrap().map_or(id("PC-1"), |key| key.machine);
+            computers::key(&fleet.replica.state, key_id(1)).unwrap().map_or(id("PC-1"), |key| key.machine);
         // The cluster may refuse a correction, such as the reactivation of a computer that is in use.
         let correct = |fleet: &mut Fleet, correction| {
             _ = fleet.try_to(&caller(Role::Officer, "olga"), Action::Correct(correction))

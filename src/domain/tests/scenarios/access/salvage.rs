@@ -1,9 +1,9 @@
 //! Keys that come back to a cluster which has lost the history around them.
 
+use strongroom_domain::computers;
 use strongroom_domain::computers::names::domain_of;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::filing::KeyEvent;
-use strongroom_domain::keys;
 use strongroom_domain::salvage::keys::{SalvagedKey, salvaged};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
@@ -14,7 +14,7 @@ impl Fleet {
     /// Goes back to `backup`, and returns these keys as the lost state offers them.
     pub(super) fn lose_since(&mut self, backup: Memory, keys: &[u128]) -> Vec<SalvagedKey> {
         let lost = std::mem::replace(&mut self.replica.state, backup);
-        let key = |number: &u128| keys::key(&lost, key_id(*number)).unwrap().unwrap();
+        let key = |number: &u128| computers::key(&lost, key_id(*number)).unwrap().unwrap();
         keys.iter().map(|number| salvaged(&lost, key(number)).unwrap()).collect()
     }
 

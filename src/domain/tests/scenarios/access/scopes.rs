@@ -5,7 +5,7 @@ use strongroom_domain::callers::scope::Scope;
 use strongroom_domain::callers::source::Source;
 use strongroom_domain::compliance::exemptions::RequestExemption;
 use strongroom_domain::compliance::requirements;
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::people::invitations::InvitationAction;
@@ -241,8 +241,7 @@ fn lists_and_figures_have_each_machine_of_the_scope_once() {
     let policy = policy::policy(state).unwrap();
     for (groups, count) in [(&[][..], 4), (&["berlin", "all"], 3), (&["paris"], 1), (&["gone"], 0)] {
         let members = scope(groups).members(&policy);
-        let listed =
-            |limit| members.over(state).rows::<MachineRecord>(&[], None, limit).unwrap().len() as u64;
+        let listed = |limit| members.over(state).rows::<Computer>(&[], None, limit).unwrap().len() as u64;
         assert_eq!(
             [census.select(None, &scope(groups), &any).figures().total(), listed(9)],
             [count; 2],
@@ -322,10 +321,10 @@ fn a_cache_on_either_side_of_a_scope_shows_no_more_than_the_scope() {
     let check = |rows: &dyn Rows, expected: &[&str]| {
         // The second time, the cache answers.
         for _ in 0..2 {
-            let listed: Vec<MachineRecord> = rows.rows(&[], None, 9).unwrap();
+            let listed: Vec<Computer> = rows.rows(&[], None, 9).unwrap();
             assert_eq!(Vec::from_iter(listed.iter().map(|machine| machine.id.as_str())), expected);
-            assert_eq!(rows.row::<MachineRecord>(b"PC-4").unwrap().is_some(), expected.contains(&"PC-4"));
-            assert_eq!(rows.shared::<MachineRecord>(b"PC-4").unwrap().is_some(), expected.contains(&"PC-4"));
+            assert_eq!(rows.row::<Computer>(b"PC-4").unwrap().is_some(), expected.contains(&"PC-4"));
+            assert_eq!(rows.shared::<Computer>(b"PC-4").unwrap().is_some(), expected.contains(&"PC-4"));
         }
     };
     let cached = Cached::new(state);

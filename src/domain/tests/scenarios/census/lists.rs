@@ -127,8 +127,8 @@ fn a_search_pages_through_its_matches_in_every_segment() {
     }
 }
 
-fn machine(name: &str) -> MachineRecord {
-    MachineRecord::first_heard_of(name.parse().unwrap(), day(TODAY))
+fn machine(name: &str) -> Computer {
+    Computer::first_heard_of(name.parse().unwrap(), day(TODAY))
 }
 
 fn found(census: &KeptCensus, part: &str) -> Vec<String> {
@@ -149,7 +149,7 @@ fn changes_behind_and_ahead_of_a_count_are_not_lost() {
     follower.note(&state);
     assert!(!follower.step(day(TODAY)) && !follower.keeper.census().is_whole);
     ["A-NEW", "Z-NEW"].iter().for_each(|name| state.put(&machine(name)));
-    state.delete::<MachineRecord>(b"PC-0000");
+    state.delete::<Computer>(b"PC-0000");
     follower.check(&state, day(TODAY), &[]);
     assert_eq!(found(follower.keeper.census(), "new"), ["A-NEW", "Z-NEW"]);
     assert_eq!(found(follower.keeper.census(), "pc0").len(), STEP_MACHINES * 2);
@@ -158,7 +158,7 @@ fn changes_behind_and_ahead_of_a_count_are_not_lost() {
 #[test]
 fn one_change_costs_one_machine_and_a_policy_costs_all_only_if_it_judges_otherwise() {
     let (mut replica, mut follower) = (TestReplica::new(), Follower::default());
-    bare_fleet().all::<MachineRecord>().unwrap().iter().for_each(|machine| replica.state.put(machine));
+    bare_fleet().all::<Computer>().unwrap().iter().for_each(|machine| replica.state.put(machine));
     let mut cost = |replica: &TestReplica| {
         let before = follower.keeper.changes();
         follower.follow(&replica.state, day(TODAY));
@@ -184,7 +184,7 @@ fn a_census_that_loses_track_is_still_shown_and_counts_again() {
     follower.follow(&state, day(TODAY));
     // As after an import that nobody could list, or the installation of a snapshot.
     let mut other = state.clone();
-    [&b"PC-0000"[..], b"PC-0200", b"PC-0256"].iter().for_each(|id| other.delete::<MachineRecord>(id));
+    [&b"PC-0000"[..], b"PC-0200", b"PC-0256"].iter().for_each(|id| other.delete::<Computer>(id));
     other.put(&machine("NEW"));
     follower.is_listed = false;
     follower.seen.clone_from(&other);
@@ -215,7 +215,7 @@ fn a_pass_that_is_older_than_a_change_does_not_undo_it() {
         follower.note(&state);
         assert!(!follower.step(day(TODAY)) && follower.keeper.begin_pass());
         let pass = bundles(&state);
-        state.delete::<MachineRecord>(b"PC-0001");
+        state.delete::<Computer>(b"PC-0001");
         state.put(&machine("PC-0001A"));
         follower.note(&state);
         assert!(!follower.step(day(TODAY)));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use strongroom_domain::callers::scope::Scope;
 use strongroom_domain::compliance::{self, ReportRules};
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::exemption::ExemptionRuling;
 use strongroom_domain::dispatch::Action;
 use strongroom_domain::reports::census::{Census, LineOrder, MachineLine, UNPROTECTED};
@@ -182,7 +182,7 @@ fn check_details<'a>(census: &KeptCensus, scope: &Scope, bundles: impl Iterator<
 
 fn bundles(state: &Memory) -> Vec<Bundle> {
     state
-        .all::<MachineRecord>()
+        .all::<Computer>()
         .unwrap()
         .into_iter()
         .map(|machine| Bundle::read(state, machine).unwrap())

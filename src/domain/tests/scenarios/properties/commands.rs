@@ -5,7 +5,6 @@ use proptest::prelude::*;
 use strongroom_domain::backups::recover::RecoverCluster;
 use strongroom_domain::callers::source::RecordedSource;
 use strongroom_domain::cluster::members::{AdmitNode, RemoveNode};
-use strongroom_domain::cluster::reseal::{Reseal, ResealedKey, sealed_digest};
 use strongroom_domain::compliance::exemptions::{DecideExemption, RequestExemption};
 use strongroom_domain::compliance::upload::Contact;
 use strongroom_domain::computers::exemption::{Exemption, ExemptionRuling};
@@ -13,8 +12,9 @@ use strongroom_domain::dispatch::{Action, Command};
 use strongroom_domain::escrow::Escrow;
 use strongroom_domain::filing::rotation::ConfirmKey;
 use strongroom_domain::imports::key_rows::ImportedKey;
-use strongroom_domain::keys::{self, KeyHistory, KeyRecord, KeyringRecord};
+use strongroom_domain::keys::{KeyHistory, KeyRecord, KeyringRecord};
 use strongroom_domain::policy::commands::SetPolicy;
+use strongroom_domain::reseal::{Reseal, ResealedKey, sealed_digest};
 use strongroom_domain::reveals::Reveal;
 use strongroom_domain::reveals::approver::DecideApproval;
 use strongroom_domain::reveals::journal::{
@@ -338,7 +338,7 @@ fn leaders_step(state: &Memory, key_version: u32, drawn: &Reseal) -> Reseal {
     let pass =
         cluster::resealing(state).unwrap().filter(|pass| pass.key_version == key_version && !pass.done);
     let after = pass.and_then(|pass| pass.after);
-    let keys = keys::keys_after(state, after, drawn.rows as usize).unwrap().into_iter();
+    let keys = computers::keys_after(state, after, drawn.rows as usize).unwrap().into_iter();
     let keys = keys.filter(|key| !key.is_sealed_under(key_version) && key.id != drawn.keys[0].key_id);
     let anew =
         |old: &Sealed| Sealed { key_version, nonce: [9; 12], ciphertext: vec![9; old.ciphertext.len()] };
@@ -377,7 +377,6 @@ fn salvage() -> impl Strategy<Value = Action> {
         let salvaged = batch.into_iter().map(|ImportedKey { escrow, .. }| {
             let seen_at = (was_seen || state == KeyState::Disclosed).then_some(Timestamp(index));
             let history = (state != KeyState::Active).then_some(KeyHistory {
-                key_id: escrow.key_id,
                 disclosed_at: seen_at,
                 retired_at: (state == KeyState::Retired).then_some(Timestamp(index)),
                 replaced_by: None,

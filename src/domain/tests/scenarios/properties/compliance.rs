@@ -243,7 +243,7 @@ proptest! {
             second.put(batch[0].stamp, batch.iter().map(|upload| upload.report.clone()).collect());
         }
         prop_assert_eq!(first.known(), second.known());
-        for (table, count) in [(Table::Compliance, 1), (Table::LastContact, 1), (Table::HistoryIndex, 1)] {
+        for (table, count) in [(Table::Computer, 1), (Table::LastContact, 1), (Table::HistoryIndex, 1)] {
             prop_assert!(first.state.count(table) <= 2 * count);
         }
         // Deleted runs leave no rows.

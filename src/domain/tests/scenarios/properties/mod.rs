@@ -12,7 +12,7 @@ use strongroom_domain::audit::{self, Heads};
 use strongroom_domain::callers::{self, Operation};
 use strongroom_domain::compliance::upload::UploadOutcome;
 use strongroom_domain::computers::reported::Merged;
-use strongroom_domain::computers::{self, MachineRecord, UserMachine};
+use strongroom_domain::computers::{self, Computer, UserMachine, all_keys_of, key_of};
 use strongroom_domain::context::requests::{RequestRow, RequestSlot};
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::escrow::{Escrow, Escrowed};
@@ -20,12 +20,13 @@ use strongroom_domain::import_log::ImportOutcome;
 use strongroom_domain::imports::key_rows::EscrowAnswer;
 use strongroom_domain::keys::sealer::NoSealer;
 use strongroom_domain::keys::sources::SecretRecord;
-use strongroom_domain::keys::{self, KeyHistory, KeyRecord, MachineKey};
+use strongroom_domain::keys::{KeyHistory, KeyIndex, KeyRecord};
 use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::salvage::keys::SalvageOutcome;
 use strongroom_domain::search::{self, find};
 use strongroom_domain::state::Table;
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::testing::all_keys;
 use strongroom_domain::trail::{AuditEvent, AuditRecord, follow};
 use strongroom_domain::{cluster, policy};
 use strongroom_trail::ChainHead;
@@ -52,8 +53,9 @@ fn play(state: &mut Memory, index: u64, commands: &[Command]) -> Vec<Reply> {
 fn may_follow(rows: &Memory, old: &KeyRecord, new: KeyState, action: &Action) -> bool {
     use KeyState::{Active, Disclosed, Pending, Retired};
     // A reveal discloses every key that has the secret.
-    let has_same_secret =
-        |id: KeyId| keys::key(rows, id).unwrap().is_some_and(|shown| shown.fingerprint == old.fingerprint);
+    let has_same_secret = |id: KeyId| {
+        computers::key(rows, id).unwrap().is_some_and(|shown| shown.fingerprint == old.fingerprint)
+    };
     let is_seen = SecretRecord::read(rows, old.fingerprint).unwrap().seen_at.is_some();
     let (key, old) = (old.id, old.state);
     match (old, new) {
@@ -172,10 +174,10 @@ proptest! {
         let mut state = Memory::new();
         for (index, command) in (1..).step_by(2).zip(&commands) {
             let first = play(&mut state, index, std::slice::from_ref(command)).remove(0);
-            let (keys, counted) = (state.all::<KeyRecord>().unwrap(), state.counts());
+            let (keys, counted) = (all_keys(&state), state.counts());
             let second = play(&mut state, index + 1, std::slice::from_ref(command)).remove(0);
             prop_assert_eq!(state.counts(), counted);
-            prop_assert_eq!(&state.all::<KeyRecord>().unwrap(), &keys);
+            prop_assert_eq!(&all_keys(&state), &keys);
             // The leader checks the progress of its own steps before it goes on.
             if !matches!(command.action, Action::Reseal(_) | Action::DropDataKeys(_)) {
                 prop_assert_eq!(repeated(second, &keys), repeated(first, &keys));
@@ -190,7 +192,7 @@ proptest! {
         for (index, command) in (1..).zip(&commands) {
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             for old in before {
-                let new = keys::key(&state, old.id).unwrap().unwrap();
+                let new = computers::key(&state, old.id).unwrap().unwrap();
                 prop_assert!(may_follow(&state, &old, new.state, &command.action), "{} to {} by {:?}", old.state, new.state, command.action);
                 let KeyRecord { sealed, sealed_package, volume, .. } = new.clone();
                 let adopted = !matches!(command.action, Action::Reseal(_))
@@ -207,7 +209,7 @@ proptest! {
                 }
                 prop_assert_eq!(&new, &KeyRecord { state: new.state, sealed, sealed_package, volume, ..old });
             }
-            before = state.all().unwrap();
+            before = all_keys(&state);
         }
     }
 
@@ -218,7 +220,7 @@ proptest! {
         let escrows = commands.iter().zip(&replies).flat_map(|(command, reply)| escrows(command, reply));
         for (escrow, answer) in escrows {
             let EscrowAnswer::Escrowed(escrowed) = answer else { continue };
-            let key = keys::key(&state, escrowed.key_id).unwrap().unwrap();
+            let key = computers::key(&state, escrowed.key_id).unwrap().unwrap();
             // An import is answered from the stored key even if that belongs to another computer.
 prop_assert_eq!((&key.machine, key.kind, key.fingerprint), (&escrowed.machine, escrow.kind, escrow.fingerprint));
 prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
@@ -277,7 +279,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
             let reply = play(&mut state, index, std::slice::from_ref(command)).remove(0);
             let Some(pass) = cluster::resealing(&state).unwrap() else { continue };
             let current = cluster::keyring(&state).unwrap().unwrap().current_key_version;
-            let keys: Vec<KeyRecord> = state.all().unwrap();
+            let keys: Vec<KeyRecord> = all_keys(&state);
             let behind = keys.iter().filter(|key| Some(key.id) <= pass.after || pass.done);
             let old = behind.filter(|key| key.sealed.key_version < pass.key_version).count() as u64;
             prop_assert!(old <= pass.left, "{old} of those looked at are under older data keys, {} known", pass.left);
@@ -297,19 +299,19 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
             let Reply::Revealed(shown) = reply else { continue };
             let Action::Reveal(reveal) = &command.action else { panic!("{:?} revealed a key", command.action) };
             prop_assert!(callers::allows(command.by.role, Operation::Recover));
-            let key = keys::key(&state, reveal.key_id).unwrap().unwrap();
+            let key = computers::key(&state, reveal.key_id).unwrap().unwrap();
             let machine = computers::machine(&state, &key.machine).unwrap().unwrap();
-            let history = keys::history(&state, key.id).unwrap();
+            let history = key_of(&state, key.id).unwrap().history;
             prop_assert!(key.state != KeyState::Active);
             prop_assert!(key.state == KeyState::Disclosed || history.disclosed_at.is_some());
             if history.replaced_by.is_none() {
                 prop_assert!(machine.rotation_owed_since.is_some_and(|since| since <= shown.at));
             }
             if command.by.role == Role::Helpdesk {
-                prop_assert!(machine.users.contains(reveal.user.as_ref().unwrap()));
+                prop_assert!(machine.access.users().contains(reveal.user.as_ref().unwrap()));
             }
             if let Some(user) = command.by.user() {
-                prop_assert!(machine.users.contains(&user));
+                prop_assert!(machine.access.users().contains(&user));
             }
             let followed = policy::policy(&state).unwrap();
             if shown.position.index == index && followed.needs_approval(&machine.id) {
@@ -344,18 +346,19 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
         let mut state = Memory::new();
         play(&mut state, 1, &commands);
 
-        let mut keys: Vec<_> = state.all::<KeyRecord>().unwrap();
-        keys.sort_by(|a, b| (&a.machine, a.id).cmp(&(&b.machine, b.id)));
-        let keys: Vec<_> = keys.into_iter().map(|key| (key.machine, key.id, key.fingerprint)).collect();
-        let rows = state.all::<MachineKey>().unwrap();
-        prop_assert_eq!(rows.into_iter().map(|r| (r.machine, r.key_id, r.fingerprint)).collect::<Vec<_>>(), keys);
+        let machines: Vec<Computer> = state.all().unwrap();
+        let mut keys = Vec::from_iter(machines.iter().flat_map(|machine| all_keys_of(&state, &machine.id).unwrap()));
+        keys.sort_by_key(|stored| stored.key.id);
+        let indexed = Vec::from_iter(keys.iter().map(|stored| KeyIndex::of(&stored.key, false)));
+        prop_assert_eq!(state.all::<KeyIndex>().unwrap(), indexed);
+        let apart: usize = machines.iter().map(|machine| machine.keys_apart).sum();
+        prop_assert_eq!(state.count(Table::KeyApart), apart);
 
-        let machines: Vec<MachineRecord> = state.all().unwrap();
-        let users: usize = machines.iter().map(|machine| machine.users.len()).sum();
+        let users: usize = machines.iter().map(|machine| machine.access.users().len()).sum();
         prop_assert_eq!(state.count(Table::UserMachine), users);
         for row in state.all::<UserMachine>().unwrap() {
             let machine = computers::machine(&state, &row.machine).unwrap().unwrap();
-            prop_assert!(machine.users.contains(&row.user));
+            prop_assert!(machine.access.users().contains(&row.user));
         }
 
         let requests: Vec<RequestRow> = state.all().unwrap();
@@ -368,9 +371,8 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
     fn an_active_key_has_no_history(commands in commands()) {
         let mut state = Memory::new();
         play(&mut state, 1, &commands);
-        for KeyHistory { key_id, .. } in state.all().unwrap() {
-            let key = keys::key(&state, key_id).unwrap().unwrap();
-            prop_assert!(key.state != KeyState::Active, "lookups do not read the history of active keys");
+        for key in all_keys(&state).iter().filter(|key| key.state == KeyState::Active) {
+            prop_assert_eq!(key_of(&state, key.id).unwrap().history, KeyHistory::default());
         }
     }
 }

@@ -194,7 +194,7 @@ impl Requests for TestReplica {
                 answers.push(format!("{}: {keys:?}", names[0]));
             }
         }
-        answers.push(format!("{} machines", self.state.count(state::Table::Machine)));
+        answers.push(format!("{} machines", self.state.count(state::Table::Computer)));
         answers
     }
 }

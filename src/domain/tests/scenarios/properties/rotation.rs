@@ -2,18 +2,19 @@
 //! requests. At no point is there a key on one of its volumes that is not in escrow.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use proptest::prelude::*;
-use strongroom_domain::computers::{self, MachineRecord};
+use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::escrow::Escrow;
 use strongroom_domain::filing::rotation::ConfirmKey;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::PENDING_PER_VOLUME_MAX;
-use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::reveals::Reveal;
 use strongroom_domain::search;
 use strongroom_domain::search::find::Query;
-use strongroom_domain::testing::{TestReplica, command, escrow, identity, machine};
+use strongroom_domain::testing::{TestReplica, all_keys, command, escrow, identity, machine};
 use strongroom_values::ids::{KeyId, Role, Timestamp};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::refusal::Refusal;
@@ -151,7 +152,7 @@ impl RotatingDevice {
             RotationEvent::Confirm(volume, delivery) => self.confirm(volume, delivery),
             RotationEvent::Crash => self.volumes.iter_mut().for_each(|volume| volume.ready = None),
             RotationEvent::Reveal(choice) => {
-                let keys: Vec<KeyRecord> = self.replica.state.all().unwrap();
+                let keys: Vec<KeyRecord> = all_keys(&self.replica.state);
                 let key_id = keys[choice % keys.len()].id;
                 let reveal = Reveal { key_id, user: None, reason: "lost PIN".to_owned() };
                 let command = self.command(Role::HelpdeskAdvanced, "desk", Action::Reveal(reveal));
@@ -179,10 +180,10 @@ impl RotatingDevice {
     }
 
     fn key(&self, id: KeyId) -> KeyRecord {
-        keys::key(&self.replica.state, id).unwrap().expect("kept")
+        computers::key(&self.replica.state, id).unwrap().expect("kept")
     }
 
-    fn machine(&self) -> MachineRecord {
+    fn machine(&self) -> Arc<Computer> {
         computers::machine(&self.replica.state, &machine()).unwrap().expect("kept")
     }
 
@@ -196,7 +197,7 @@ impl RotatingDevice {
                 "nothing is overwritten, nothing is lost"
             );
         }
-        *ever = self.replica.state.all().unwrap();
+        *ever = all_keys(&self.replica.state);
         let found =
             search::find(&self.replica.state, &Query { machine: Some(machine()), ..Query::default() })
                 .unwrap();

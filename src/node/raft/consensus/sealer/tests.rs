@@ -3,7 +3,7 @@ use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::policy::commands::SetPolicy;
-use strongroom_domain::{cluster, keys, policy};
+use strongroom_domain::{cluster, computers, policy};
 use strongroom_values::ids::{Identity, KeyId, MachineId, Role};
 use strongroom_values::secrets::SecretKind;
 
@@ -39,7 +39,7 @@ fn by_officer(node: &Node, action: Action) -> Command {
 
 /// The machine of a stored key, which must open there.
 fn machine_of(node: &Node, id: KeyId) -> MachineId {
-    let key = keys::key(&node.view().unwrap(), id).unwrap().unwrap();
+    let key = computers::key(&node.view().unwrap(), id).unwrap().unwrap();
     node.keyring().unwrap().check_kept(&key).unwrap();
     key.machine
 }
@@ -72,7 +72,8 @@ async fn a_sealer_stops_at_a_full_entry_and_at_a_key_that_does_not_open() {
     let running = one_node(&fixture).await;
     let id = escrow(&fixture.client("importer", &[1]), "PC-1", 0).await;
     let view = running.node.view().unwrap();
-    let (key, keyring) = (keys::key(&view, id).unwrap().unwrap(), cluster::keyring(&view).unwrap().unwrap());
+    let (key, keyring) =
+        (computers::key(&view, id).unwrap().unwrap(), cluster::keyring(&view).unwrap().unwrap());
     drop(view);
     let keyrings = running.node.keyring_cache();
 

@@ -7,7 +7,7 @@ use strongroom_domain::computers::names::labels::{self, MachineLabel};
 use strongroom_domain::import_log::ImportEvent;
 use strongroom_domain::import_log::limit::USER_CHANGES_PER_DAY;
 use strongroom_domain::testing::plain;
-use strongroom_domain::{keys, policy};
+use strongroom_domain::{computers, policy};
 use strongroom_values::deposit::{Renaming, RowNotes};
 
 use super::*;
@@ -283,7 +283,8 @@ impl Fleet {
     /// How many of the 130 owners get the first key of their machines.
     fn served(&self) -> usize {
         let has_first = |number: &u32| {
-            let key = keys::key(&self.replica.state, key_id((FIRST_KEY + number).into())).unwrap().unwrap();
+            let key =
+                computers::key(&self.replica.state, key_id((FIRST_KEY + number).into())).unwrap().unwrap();
             key.fingerprint.0[..4] == number.to_be_bytes()
                 && self.serves(&format!(r"CORP\old-{number}"), *number)
         };
@@ -332,7 +333,8 @@ fn an_import_renames_many_machines_only_with_a_second_person() {
     let notes = RowNotes { rename: Renaming::Now, ..RowNotes::default() };
     let rename = |fleet: &mut Fleet| {
         let request = fleet.import_each(notes, |escrow| escrow.machine = id(&format!("X{}", escrow.machine)));
-        let machine_of = |number| keys::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine;
+        let machine_of =
+            |number| computers::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine;
         (request, [1_099, 1_100].map(machine_of))
     };
     let (request, names) = rename(&mut fleet);

@@ -10,7 +10,7 @@ use strongroom_domain::people::leavers::{
 use strongroom_domain::reveals::decide::reason_for;
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::keyed::KeyedRow as _;
-use strongroom_domain::{audit, keys, people};
+use strongroom_domain::{audit, computers, people};
 
 use super::*;
 
@@ -48,7 +48,7 @@ impl Fleet {
 
     fn reason_of_first_key(&self, name: &str) -> Reason {
         let state = &self.replica.state;
-        let key = keys::key(state, key_id(1)).unwrap().unwrap();
+        let key = computers::key(state, key_id(1)).unwrap().unwrap();
         reason_for(state, &key, &user(name), self.now).unwrap()
     }
 

@@ -26,7 +26,7 @@ use strongroom_domain::corrections::erase::purge_asked_by;
 use strongroom_domain::denials::DenialEvent;
 use strongroom_domain::dispatch::{Action, Answer, Command};
 use strongroom_domain::import_log::ImportEvent;
-use strongroom_domain::keys::{self, KeyringRecord};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::people::PersonEvent;
 use strongroom_domain::people::invitations::{InvitationAction, ProfileRecord};
 use strongroom_domain::people::setup::{SETUP_INVITATION_HOURS, profiles_of_setup};
@@ -35,7 +35,7 @@ use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::testing::SameBytes;
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
-use strongroom_domain::{policy, salvage};
+use strongroom_domain::{computers, policy, salvage};
 use strongroom_values::ids::LogPosition;
 
 use super::*;
@@ -182,7 +182,7 @@ impl Fleet {
     }
 
     fn has_key(&self, number: u128) -> bool {
-        keys::key(&self.replica.state, key_id(number)).unwrap().is_some()
+        computers::key(&self.replica.state, key_id(number)).unwrap().is_some()
     }
 
     /// Retires machines PC-1 and so on, each with the key of its number, long enough ago for a purge.

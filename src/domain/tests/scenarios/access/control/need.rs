@@ -3,7 +3,7 @@
 use strongroom_domain::callers::reason;
 use strongroom_domain::keys::past::KeyPast;
 use strongroom_domain::ties::assignments;
-use strongroom_domain::{keys, salvage};
+use strongroom_domain::{computers, salvage};
 
 use super::*;
 
@@ -127,7 +127,7 @@ fn a_salvaged_key_keeps_the_need_whose_cause_the_cluster_has_lost() {
     assert_eq!(all.map(|key| fleet.needs_approval(key)), [true, true, true, true, false]);
 
     let disk = std::mem::replace(&mut fleet.replica.state, backup);
-    let keys = all.map(|number| keys::key(&disk, key_id(number)).unwrap().unwrap());
+    let keys = all.map(|number| computers::key(&disk, key_id(number)).unwrap().unwrap());
     let logged = |key| salvage::need_of_logged(&fleet.replica.state, key).unwrap().is_some();
     assert_eq!([&keys[1], &keys[4]].map(logged), [false, true], "nobody knows the user of a new machine");
     let needs = salvage::needs_of(&disk, &keys).unwrap();

@@ -1,13 +1,13 @@
 //! Keys and machines that come in different files, and the counts of what an import changes.
 
 use strongroom_domain::callers::source::Source;
+use strongroom_domain::computers;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::dispatch::Command;
 use strongroom_domain::import_log::totals::ImportChanges;
 use strongroom_domain::imports::preview::ForeseenRow;
 use strongroom_domain::imports::sources::plan::LinkPlan;
 use strongroom_domain::imports::sources::{RowDetails, SourceLink};
-use strongroom_domain::keys;
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::refusal::Refusal;
 
@@ -44,7 +44,7 @@ impl Fleet {
     /// Those of the keys 1 to 9 that are on a computer for which `name` is listed, with or without a tie.
     fn filed_for(&self, name: &str) -> Vec<u128> {
         let is_filed = |number: &u128| {
-            let key = keys::key(&self.replica.state, key_id(*number)).unwrap();
+            let key = computers::key(&self.replica.state, key_id(*number)).unwrap();
             key.is_some_and(|key| {
                 self.access(key.machine.as_str()).current().any(|own| own.user == user(name))
             })
@@ -156,7 +156,10 @@ fn the_id_of_a_source_joins_a_key_to_its_machine_in_either_order_of_the_files() 
             fleet.import_lone_key(lone, 1);
             assert_eq!(fleet.gets(KIM), [1], "{lone:?} {keys_first}");
             fleet.import_lone_key(lone, 2);
-            assert_eq!(keys::key(&fleet.replica.state, key_id(2)).unwrap().unwrap().machine, id("C02X7"));
+            assert_eq!(
+                computers::key(&fleet.replica.state, key_id(2)).unwrap().unwrap().machine,
+                id("C02X7")
+            );
             assert!(fleet.plan(import, link(lone, "C02X7")).news.is_none());
         }
     }
@@ -367,7 +370,7 @@ fn beyond_the_daily_limit_keys_go_back_only_with_a_second_person() {
     let request = fleet.waits(&importer(), Action::Correct(undo));
     fleet.does(&bob(), grant(request));
     fleet.undo_on("PC-2", wrong, &[]);
-    assert_eq!(keys::key(&fleet.replica.state, key_id(2)).unwrap().unwrap().machine, id(DEVICE));
+    assert_eq!(computers::key(&fleet.replica.state, key_id(2)).unwrap().unwrap().machine, id(DEVICE));
 }
 
 #[test]
@@ -389,7 +392,7 @@ fn a_key_that_joins_a_retired_machine_does_not_bring_it_back() {
     fleet.does(&bob(), Action::Correct(retire));
     fleet.import_lone_key(DEVICE, 1);
     fleet.import_host(DEVICE, "PC-1", KIM);
-    assert_eq!(keys::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("PC-1"));
+    assert_eq!(computers::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("PC-1"));
     assert!(fleet.access("PC-1").life.retirement().is_some());
 }
 
@@ -400,7 +403,7 @@ fn a_key_that_joins_while_its_new_owner_waits_does_not_go_to_the_former_one() {
     fleet.wait(2);
     fleet.import_owners(0..100, "new");
     fleet.import_host(DEVICE, "WS-100", KIM);
-    assert_eq!(keys::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("WS-100"));
+    assert_eq!(computers::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("WS-100"));
     assert!(fleet.gets(r"CORP\old-100").is_empty());
 }
 
@@ -440,7 +443,7 @@ fn the_keys_of_many_machines_join_others_only_with_a_second_person() {
     (1..=101).for_each(|number| fleet.import(&source(number), &[(number, None, None)]));
     let join = joining((1..=101).map(|number| link(&source(number), &format!("WS-{number}"))).collect());
     let has_joined = |fleet: &Fleet, number| {
-        keys::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine
+        computers::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine
             == id(&format!("WS-{number}"))
     };
     let request = fleet.waits(&importer(), join.clone());

@@ -1,7 +1,8 @@
 //! A key that was archived goes to no later owner, and still tells of a change of owner.
 
-use strongroom_domain::keys::{self, KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
-use strongroom_domain::state::{StateExt as _, Table};
+use strongroom_domain::computers::{self, add_key};
+use strongroom_domain::keys::KEYS_PER_MACHINE_MAX;
+use strongroom_domain::testing::archived_keys;
 
 use super::*;
 
@@ -10,19 +11,19 @@ const CLEO: &str = r"CORP\cleo";
 impl Fleet {
     /// A key of `D:`, as old as the key `model`. Commands would take seconds for a thousand of them.
     fn filler(&mut self, number: u128, model: u128) -> KeyRecord {
-        let model = keys::key(&self.replica.state, key_id(model)).unwrap().unwrap();
+        let model = computers::key(&self.replica.state, key_id(model)).unwrap().unwrap();
         let Escrow { key_id: id, fingerprint, .. } = escrow(number);
-        let key = KeyRecord { id, fingerprint, volume: "D:".parse().unwrap(), ..model };
-        self.replica.state.put(&key);
-        key
+
+        KeyRecord { id, fingerprint, volume: "D:".parse().unwrap(), ..model }
     }
 
     /// Fills the machine, so that its next key archives those up to `newest`.
     fn fill(&mut self, newest: u128) {
-        for number in self.replica.state.count(Table::MachineKey)..KEYS_PER_MACHINE_MAX {
-            let KeyRecord { id: key_id, machine, fingerprint, .. } =
-                self.filler(1_000 + number as u128, newest);
-            self.replica.state.put(&MachineKey { machine, key_id, fingerprint });
+        for number in
+            computers::required(&self.replica.state, &id("PC-1")).unwrap().key_count()..KEYS_PER_MACHINE_MAX
+        {
+            let key = self.filler(1_000 + number as u128, newest);
+            add_key(&mut self.replica.state, key.into(), false).unwrap();
         }
     }
 
@@ -32,7 +33,7 @@ impl Fleet {
 
     #[track_caller]
     fn assert_archived(&self, key: u128) {
-        assert!(self.replica.state.all::<OlderKey>().unwrap().iter().any(|row| row.key_id == key_id(key)));
+        assert!(archived_keys(&self.replica.state).contains(&key_id(key)));
         let decision = self.decide(&identity(Role::HelpdeskAdvanced, "lead"), None, key);
         assert!(matches!(decision, Disclosure::Granted(_)), "{decision:?}");
     }
@@ -94,11 +95,11 @@ fn a_long_history_of_closed_keys_opens_none() {
     }
     let mut access = fleet.access("PC-1");
     for number in 1..KEYS_PER_MACHINE_MAX as u64 {
-        let KeyRecord { id: key_id, machine, .. } = fleet.filler(1_000 + u128::from(number), 2);
-        fleet.replica.state.put(&OlderKey { machine, number, key_id, at: Timestamp(0) });
-        access.closed_keys.push(key_id);
+        let key = fleet.filler(1_000 + u128::from(number), 2);
+        access.closed_keys.push(key.id);
+        add_key(&mut fleet.replica.state, key.into(), true).unwrap();
     }
-    fleet.replica.state.put(&access);
+    computers::change(&mut fleet.replica.state, &id("PC-1"), |computer| computer.access = access).unwrap();
     fleet.escrow_for(&laptop, 3, CLEO);
     fleet.report(&laptop, &[CLEO], &[3]);
     assert_eq!(fleet.keys_for(CLEO, [1, 2, 3, 1_001]), [3]);

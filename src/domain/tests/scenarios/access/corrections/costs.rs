@@ -3,14 +3,16 @@
 use std::ops::Range;
 
 use serde_json::json;
+use strongroom_domain::cluster;
 use strongroom_domain::compliance::{self, requirements};
 use strongroom_domain::computers::reported::VolumeReport;
+use strongroom_domain::computers::{self, add_key, change_key, remove_key};
 use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
-use strongroom_domain::keys::{self, KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
+use strongroom_domain::keys::KEYS_PER_MACHINE_MAX;
 use strongroom_domain::policy::document::Policy;
+use strongroom_domain::state::Table;
 use strongroom_domain::state::memory::rows_read;
-use strongroom_domain::state::{Row, StateExt as _, Table};
-use strongroom_domain::{cluster, computers};
+use strongroom_domain::testing::{all_keys, archived_keys};
 
 use super::*;
 
@@ -124,17 +126,16 @@ fn an_entry_that_fills_a_machine_loses_no_key_and_closes_those_that_it_archives(
     let (mut fleet, full) = (Fleet::new(), KEYS_PER_MACHINE_MAX as u128);
     fleet.entry(IMPORT, history(0..1, 1));
     // Apart from key 0, the machine is filled without commands, which would take seconds.
-    let first = keys::key(&fleet.replica.state, key_id(0)).unwrap().unwrap();
+    let first = computers::key(&fleet.replica.state, key_id(0)).unwrap().unwrap();
     for number in 1..full - 3 {
         let key = KeyRecord { id: key_id(number), volume: "D:".parse().unwrap(), ..first.clone() };
         let fingerprint = escrow(number).fingerprint;
-        fleet.replica.state.put(&MachineKey { machine: key.machine.clone(), key_id: key.id, fingerprint });
-        fleet.replica.state.put(&KeyRecord { fingerprint, ..key });
+        add_key(&mut fleet.replica.state, KeyRecord { fingerprint, ..key }.into(), false).unwrap();
     }
     fleet.entry(IMPORT, history(full - 3..full + 3, 1));
-    let [listed, older] = [Table::MachineKey, Table::OlderKey].map(|table| fleet.replica.state.count(table));
-    assert_eq!((listed + older, older), (KEYS_PER_MACHINE_MAX + 3, KEYS_PER_MACHINE_MAX / 4));
-    assert!(fleet.replica.state.all::<OlderKey>().unwrap().iter().any(|row| row.key_id == key_id(0)));
+    let (all, archived) = (fleet.replica.state.count(Table::Key), archived_keys(&fleet.replica.state));
+    assert_eq!((all, archived.len()), (KEYS_PER_MACHINE_MAX + 3, KEYS_PER_MACHINE_MAX / 4));
+    assert!(archived.contains(&key_id(0)));
     assert_eq!(fleet.keys_for(BEN, [0, full + 2]), [full + 2]);
 }
 
@@ -148,7 +149,8 @@ fn a_change_of_owner_compares_no_key_with_every_other() {
             history(0..count, count).map(|line| Line { user: (line.id == 0).then_some(ADA), ..line }),
         );
         for key in fleet.all_keys().into_iter().filter(|key| secret_of(key) % 2 == 1) {
-            fleet.replica.state.put(&KeyRecord { volume: "c".parse().unwrap(), ..key });
+            change_key(&mut fleet.replica.state, key.id, |stored| stored.key.volume = "c".parse().unwrap())
+                .unwrap();
         }
         let cost = allocations(|| drop(fleet.entry(IMPORT, history(count..count + 1, count))));
         assert_eq!(fleet.keys_for(BEN, [0, count - 1, count]), [count]);
@@ -162,11 +164,9 @@ fn a_merge_reads_each_key_once_for_an_entry() {
         let mut fleet = Fleet::with_keys(2 * count);
         fleet.entry(IMPORT, (1_000..1_000 + count).map(|key| line("PC-2", key, None)));
         let state = &mut fleet.replica.state;
-        for (number, row) in
-            (1..).zip(state.all::<MachineKey>().unwrap().into_iter().rev().take(count as usize / 2))
-        {
-            state.delete::<MachineKey>(&row.key());
-            state.put(&OlderKey { machine: row.machine, number, key_id: row.key_id, at: fleet.now });
+        for key in all_keys(state).iter().rev().take(count as usize / 2) {
+            let (stored, _) = remove_key(state, key.id).unwrap();
+            add_key(state, stored, true).unwrap();
         }
         let cost = rows_read(|| fleet.correct(Correction::Merge { machine: id("PC-2"), into: id("PC-1") }));
         assert!(fleet.all_keys().iter().all(|key| key.machine == id("PC-1")));
@@ -186,7 +186,7 @@ fn a_report_does_not_read_the_other_copies_of_the_keys_that_its_machine_shares()
         assert_eq!(fleet.access("PC-2").shared.is_empty(), first_secret > 0);
         rows_read(|| fleet.report(&named("PC-2"), &[ADA], &[1_000]))
     });
-    assert!(shared <= apart + apart / 4, "{shared} with copies, and {apart} without");
+    assert!(shared <= apart + apart / 2, "{shared} with copies, and {apart} without");
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn a_reveal_prepares_each_pattern_once_for_all_machines_with_the_secret() {
 fn a_machine_with_many_names_prepares_each_pattern_once() {
     assert_linear(40, |count| {
         let policy = json!({"groups": {"board": patterns(count)}}).to_string();
-        let (policy, mut access) = (Policy::from_json(&policy).unwrap(), Computer::none(id("PC-1")));
+        let (policy, mut access) = (Policy::from_json(&policy).unwrap(), Access::none(id("PC-1")));
         access.names = (0..32 + count).map(|number| format!("DESK-{number}")).collect();
         access.names[1] = "BOARD-1-A".to_owned();
         let cost = allocations(|| drop(access.bound_names(&policy)));

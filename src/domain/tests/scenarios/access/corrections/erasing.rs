@@ -1,6 +1,6 @@
 //! Purging a machine, and forgetting a person.
 
-use strongroom_domain::keys;
+use strongroom_domain::computers;
 use strongroom_domain::salvage::keys::{missing, salvaged};
 use strongroom_domain::state::Table;
 
@@ -158,11 +158,11 @@ fn a_purge_leaves_nothing_of_a_machine_and_only_its_device_brings_a_key_back() {
     for trace in ["pc-1", "was-1", "desk", "\\ada", "\\ben"] {
         assert_eq!(fleet.traces_of(trace), NONE);
     }
-    let key = keys::key(&old_disk, key_id(1)).unwrap().unwrap();
+    let key = computers::key(&old_disk, key_id(1)).unwrap().unwrap();
     assert_eq!(missing(&fleet.replica.state, key.id, &key.fingerprint, None).unwrap(), None);
     fleet.run(&officer("olga"), Action::Salvage(vec![salvaged(&old_disk, key).unwrap()]));
     assert!(matches!(fleet.file(&[line("PC-1", 1, None)]).1[0], EscrowAnswer::Refused(Refusal::NotFound(_))));
-    assert_eq!([Table::Key, Table::Machine].map(|table| fleet.replica.state.count(table)), [0, 0]);
+    assert_eq!([Table::Key, Table::Computer].map(|table| fleet.replica.state.count(table)), [0, 0]);
     fleet.escrow(&named("PC-1"), 1, None);
     assert_eq!(fleet.keys(), ["PC-1 1=1 active"]);
 }
@@ -174,8 +174,9 @@ fn a_cut_off_key_of_a_purged_machine_is_kept_as_disputed_and_names_nobody() {
     let escrow = Action::Escrow(fleet.key("PC-1", "", 2, Some(ADA)));
     let cut_off = fleet.cut_off(&laptop, escrow);
     fleet.retire_and_purge("PC-1");
-    let found = cut_off.keys[0].judged(&fleet.replica.state).unwrap();
-    fleet.run(&officer("olga"), Action::Salvage(Vec::from_iter(found)));
+    let found = cut_off.keys.iter().flat_map(|key| key.judged(&fleet.replica.state).unwrap());
+    let salvage = Action::Salvage(found.collect());
+    fleet.run(&officer("olga"), salvage);
     assert_eq!(fleet.keys(), ["PC-1 2=2 disputed"]);
     assert_eq!(fleet.traces_of("\\ada"), NONE);
 }
@@ -186,8 +187,9 @@ fn a_cut_off_key_does_not_bring_back_a_person_who_was_just_forgotten() {
     let escrow = Action::Escrow(fleet.key("PC-1", "", 1, Some(ADA)));
     let cut_off = fleet.cut_off(&named("PC-1"), escrow);
     fleet.correct(Correction::Forget { name: user(ADA), machines: Vec::new() });
-    let found = cut_off.keys[0].judged(&fleet.replica.state).unwrap();
-    fleet.run(&officer("olga"), Action::Salvage(Vec::from_iter(found)));
+    let found = cut_off.keys.iter().flat_map(|key| key.judged(&fleet.replica.state).unwrap());
+    let salvage = Action::Salvage(found.collect());
+    fleet.run(&officer("olga"), salvage);
     assert_eq!(fleet.keys(), ["PC-1 1=1 active"]);
     assert_eq!(fleet.traces_of("\\ada"), NONE);
 }

@@ -1,7 +1,7 @@
 //! What an import carries over, and how it is taken back.
 
+use strongroom_domain::computers::key_of;
 use strongroom_domain::computers::names::labels::MachineLabel;
-use strongroom_domain::keys;
 use strongroom_domain::keys::sources::CLAIMS_MAX;
 
 use super::*;
@@ -80,9 +80,8 @@ fn an_undo_takes_back_wrong_dates_so_that_the_corrected_file_ties_the_newest_key
 
 #[test]
 fn a_key_that_a_device_has_sent_keeps_its_date_until_a_correction_replaces_it() {
-    let days_old = |fleet: &Fleet| {
-        2_000 - keys::origin(&fleet.replica.state, key_id(2)).unwrap().unwrap().made_at.0 / DAY_MS
-    };
+    let days_old =
+        |fleet: &Fleet| 2_000 - key_of(&fleet.replica.state, key_id(2)).unwrap().made_at.unwrap().0 / DAY_MS;
     let mut fleet = Fleet::new();
     let (wrong, _) = fleet.file(&handed_over(400));
     fleet.escrow(&named("PC-1"), 2, None);

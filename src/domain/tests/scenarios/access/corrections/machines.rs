@@ -1,7 +1,6 @@
 //! Machines are renamed, merged, retired and lost.
 
 use strongroom_domain::computers::ComputerEvent;
-use strongroom_domain::computers::devices::agent_record::AgentRecord;
 use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::testing::apply;
@@ -173,8 +172,8 @@ fn the_record_of_an_agent_follows_its_machine_and_is_purged_with_it() {
     let merge = Correction::Merge { machine: id("PC-1"), into: id("PC-2") };
     for (correction, from, to) in [(merge, "PC-1", "PC-2"), (rename("PC-2", "PC-3"), "PC-2", "PC-3")] {
         fleet.correct(correction);
-        let moved = AgentRecord { machine: id(to), ..record.clone() };
-        assert_eq!((fleet.agent(from), fleet.agent(to)), (None, Some(moved)));
+
+        assert_eq!((fleet.agent(from), fleet.agent(to)), (None, Some(record.clone())));
     }
     fleet.retire_and_purge("PC-3");
     assert_eq!(fleet.agent("PC-3"), None);

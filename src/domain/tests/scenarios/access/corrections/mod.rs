@@ -9,12 +9,13 @@ mod machines;
 mod property;
 mod row_order;
 
-use strongroom_domain::computers::{self, MachineRecord};
+use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::imports::key_rows::EscrowAnswer;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
+use strongroom_domain::testing::all_keys;
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::deposit::{Renaming, RowNotes};
 use strongroom_values::refusal::Refusal;
@@ -126,7 +127,7 @@ impl Fleet {
                 self.correct(Correction::UndoImport { import, keys: vec![key_id], machines: Vec::new() });
             }
         }
-        for MachineRecord { id, .. } in self.replica.state.all().unwrap() {
+        for Computer { id, .. } in self.replica.state.all().unwrap() {
             self.correct(Correction::UndoImport { import, keys: Vec::new(), machines: vec![id] });
         }
     }
@@ -140,7 +141,7 @@ impl Fleet {
     }
 
     fn all_keys(&self) -> Vec<KeyRecord> {
-        self.replica.state.all().unwrap()
+        all_keys(&self.replica.state)
     }
 
     /// Every key as `machine id=secret state`, sorted. An id that the cluster made is `*`.
@@ -174,7 +175,7 @@ impl Fleet {
         let (state, column) = (&self.replica.state, kind.column(column).unwrap());
         let query = MachineQuery { kind, ..MachineQuery::of_all(None, self.now) };
         let mut report = ReportBuilder::new(query, Default::default());
-        let machines = state.all::<MachineRecord>().unwrap().into_iter();
+        let machines = state.all::<Computer>().unwrap().into_iter();
         let rows = machines.flat_map(|machine| report.add(&Bundle::read(state, machine).unwrap()));
         rows.map(|row| match (&row[0], &row[column]) {
             (Cell::Text(machine), Cell::Text(text)) => format!("{machine} {text}"),

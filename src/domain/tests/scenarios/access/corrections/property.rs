@@ -8,6 +8,7 @@ use proptest::sample::{Index, select};
 use strongroom_domain::computers;
 use strongroom_domain::salvage::keys::salvaged;
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::testing::all_keys;
 
 use super::*;
 
@@ -73,7 +74,7 @@ impl Fleet {
 
     fn salvage_all(&mut self, old_disks: &[Memory]) {
         for disk in old_disks {
-            for key in disk.all::<KeyRecord>().unwrap() {
+            for key in all_keys(disk) {
                 self.run(&officer("olga"), Action::Salvage(vec![salvaged(disk, key).unwrap()]));
             }
         }

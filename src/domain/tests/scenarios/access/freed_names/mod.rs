@@ -11,10 +11,10 @@ use strongroom_domain::computers;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::imports::sources::{RowDetails, SourceLink};
-use strongroom_domain::keys::{self, KeyRecord};
 use strongroom_domain::salvage::LostChange;
 use strongroom_domain::salvage::keys::{missing, salvaged};
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::testing::all_keys;
 use strongroom_values::deposit::{Renaming, RowNotes};
 
 use self::Step::*;
@@ -113,7 +113,7 @@ impl Story {
     fn then(&mut self, steps: &[Step]) -> [Vec<u128>; 3] {
         for step in steps {
             if *step == Salvage {
-                for key in self.old_disk.all::<KeyRecord>().unwrap() {
+                for key in all_keys(&self.old_disk) {
                     let mut own = salvaged(&self.old_disk, key).unwrap();
                     own.key.machine = sealed_for(&self.fleet.replica.state, &own.key.machine, "").unwrap();
                     let free =
@@ -146,7 +146,7 @@ impl Story {
 }
 
 fn place_of(fleet: &Fleet, key: u128) -> Option<MachineId> {
-    keys::key(&fleet.replica.state, key_id(key)).unwrap().map(|own| own.machine)
+    computers::key(&fleet.replica.state, key_id(key)).unwrap().map(|own| own.machine)
 }
 
 /// Whether the record `name` has a key of the computer that is not `owner`'s. The cluster believes an officer who assigns a user
@@ -213,14 +213,7 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
             }
         }
         AcceptRivals => {
-            for key in fleet
-                .replica
-                .state
-                .all::<KeyRecord>()
-                .unwrap()
-                .iter()
-                .filter(|key| key.state == KeyState::Disputed)
-            {
+            for key in all_keys(&fleet.replica.state).iter().filter(|key| key.state == KeyState::Disputed) {
                 correct(fleet, Correction::RestoreKey { key_id: key.id });
             }
         }
@@ -268,9 +261,7 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
         }
         Accept(..) => {}
         SortAll => {
-            for key in
-                fleet.replica.state.all::<KeyRecord>().unwrap().iter().filter(|key| key.id.0.as_u128() > 9)
-            {
+            for key in all_keys(&fleet.replica.state).iter().filter(|key| key.id.0.as_u128() > 9) {
                 correct(fleet, Correction::WithdrawKey { key_id: key.id, reason: String::new() });
             }
             for key in (1..10).chain(1..10) {

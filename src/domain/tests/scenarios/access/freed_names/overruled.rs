@@ -7,6 +7,7 @@ use strongroom_domain::salvage::{HANDED_OVER_MAX, HandedOver};
 use strongroom_domain::search;
 use strongroom_domain::state::keyed::KeyedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::testing::all_keys;
 
 use super::*;
 
@@ -16,7 +17,7 @@ const CORRECTED: Step = Secret("PC-1", 7, 1, true);
 
 /// The secrets that Ada gets, by the number of their own key.
 fn adas_secrets(story: &mut Story) -> Vec<u128> {
-    let keys = story.fleet.replica.state.all::<KeyRecord>().unwrap();
+    let keys = all_keys(&story.fleet.replica.state);
     let hers = story.fleet.keys_for(ADA, Vec::from_iter(keys.iter().map(|key| key.id.0.as_u128())));
     let gets = |secret: &u128| {
         let fingerprint = story.fleet.key("PC-1", "", *secret, None).fingerprint;

@@ -5,8 +5,9 @@ use std::iter::repeat_n;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::import_log::ImportLog;
+use strongroom_domain::testing::all_keys;
 
 use super::misfiled::are_apart;
 use super::*;
@@ -140,9 +141,8 @@ fn last_import_of(fleet: &Fleet) -> RequestId {
 
 /// Undoes `import` on every key and machine.
 fn undo(fleet: &mut Fleet, import: RequestId) {
-    let keys = fleet.replica.state.all::<KeyRecord>().unwrap().iter().map(|key| key.id).collect();
-    let machines =
-        fleet.replica.state.all::<MachineRecord>().unwrap().into_iter().map(|own| own.id).collect();
+    let keys = all_keys(&fleet.replica.state).iter().map(|key| key.id).collect();
+    let machines = fleet.replica.state.all::<Computer>().unwrap().into_iter().map(|own| own.id).collect();
     fleet.correct(Correction::UndoImport { import, keys, machines });
 }
 

@@ -41,7 +41,7 @@ fn an_inventory_that_knows_the_new_name_first_is_joined_at_its_next_run() {
     pc.name = "lt-5";
     fleet.round(&pc, &[]);
     assert_eq!(fleet.label(&importer, "lt-5.corp.example", "", "SN-1"), PC);
-    assert_eq!(fleet.replica.state.count(state::Table::Machine), 1);
+    assert_eq!(fleet.replica.state.count(state::Table::Computer), 1);
     let agent = fleet.enrol_with_certificate("lt-5.corp.example", (2, fleet.now), 2).unwrap();
     fleet.works(&Pc { agent, key: 2, ..pc }, ADA, 3);
     assert_eq!(

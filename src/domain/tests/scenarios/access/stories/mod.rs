@@ -10,10 +10,10 @@ mod strangers;
 mod users;
 
 use strongroom_domain::callers::reason::Reason;
+use strongroom_domain::computers;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, MachineQuery};
 use strongroom_domain::reveals::decide::reason_for;
-use strongroom_domain::{computers, keys};
 use strongroom_values::words::{Cipher, Conversion, Protection, Status, VolumeKind};
 
 use super::*;
@@ -101,7 +101,7 @@ impl Fleet {
 
     fn why(&self, name: &str, key: u128) -> Reason {
         let state = &self.replica.state;
-        let key = keys::key(state, key_id(key)).unwrap().unwrap();
+        let key = computers::key(state, key_id(key)).unwrap().unwrap();
         reason_for(state, &key, &user(name), self.now).unwrap()
     }
 
@@ -120,7 +120,7 @@ impl Fleet {
 
     fn people(&self) -> Vec<String> {
         let machine = computers::machine(&self.replica.state, &id(PC)).unwrap().unwrap();
-        machine.users.iter().map(|user| user.name().to_owned()).collect()
+        machine.access.users().iter().map(|user| user.name().to_owned()).collect()
     }
 
     fn accept(&mut self, pc: &Pc) {

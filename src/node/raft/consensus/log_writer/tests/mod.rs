@@ -7,9 +7,9 @@ use strongroom_domain::callers::source::Credential;
 use strongroom_domain::compliance::upload;
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::escrow::Escrow;
-use strongroom_domain::keys::{self, KeyRecord};
+use strongroom_domain::keys::KeyIndex;
 use strongroom_domain::state::{Row as _, StateExt as _};
-use strongroom_domain::testing;
+use strongroom_domain::{computers, testing};
 use strongroom_rows::TablesMut as _;
 use strongroom_store::decision::DECISION_MAX_BYTES;
 use strongroom_store::transaction::Transaction;
@@ -75,7 +75,7 @@ async fn of_many_simultaneous_escrows_of_one_key_exactly_one_stores_it() {
     let alone = |_| writer.write(vec![escrow(&first.node, testing::escrow(1))], None);
     let outcomes = join_all((0..128).map(alone)).await.concat();
     assert_eq!(outcomes.iter().filter(|outcome| is_new(outcome)).count(), 1, "{outcomes:?}");
-    let stored = keys::key(&first.node.view().unwrap(), testing::escrow(1).key_id).unwrap().unwrap();
+    let stored = computers::key(&first.node.view().unwrap(), testing::escrow(1).key_id).unwrap().unwrap();
     assert_eq!(stored.position, outcomes.into_iter().find(is_new).unwrap().unwrap().position);
     for running in [first, second, third] {
         running.stop().await;
@@ -97,7 +97,7 @@ async fn rows_that_are_not_committed_reach_no_answer_and_no_reader() {
     for outcome in [commit(once).await, commit(again).await] {
         assert!(matches!(outcome, Err(NodeError::Unconfirmed(_) | NodeError::NotLeader(_))), "{outcome:?}");
     }
-    assert_eq!(keys::key(&node.view().unwrap(), key_id).unwrap(), None);
+    assert_eq!(computers::key(&node.view().unwrap(), key_id).unwrap(), None);
     first.stop().await;
 }
 
@@ -107,8 +107,7 @@ async fn a_command_that_cannot_read_a_row_fails_alone_and_the_leader_goes_on() {
     let [first, second, third] = fixture.three().await;
     let writer = writer_of_leader(&first.node).await;
     let unreadable = testing::escrow(2).key_id.row_key();
-    commit_rows(writer, |rows| rows.set(KeyRecord::TABLE as u8, &unreadable, &|value| value.push(0xff)))
-        .await;
+    commit_rows(writer, |rows| rows.set(KeyIndex::TABLE as u8, &unreadable, &|value| value.push(0xff))).await;
 
     let batch = [1, 2, 3].map(|number| escrow(&first.node, testing::escrow(number)));
     let outcomes = writer.write(batch.into(), None).await;
@@ -117,7 +116,7 @@ async fn a_command_that_cannot_read_a_row_fails_alone_and_the_leader_goes_on() {
         matches!(&outcomes[1], Err(WriteError::Undecidable(why)) if why.contains("table Key")),
         "{outcomes:?}"
     );
-    commit_rows(writer, |rows| rows.delete::<KeyRecord>(&unreadable)).await;
+    commit_rows(writer, |rows| rows.delete::<KeyIndex>(&unreadable)).await;
     for running in [first, second, third] {
         running.stop().await;
     }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use strongroom_client::{Client, Deposit};
+use strongroom_domain::computers::{self, change_key};
 use strongroom_domain::dispatch::{Answer, Command, Reply};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sealer::Sealer;
-use strongroom_domain::keys::{self, KeyRecord};
-use strongroom_domain::state::{RowsExt as _, State, StateError, StateExt as _};
+use strongroom_domain::state::{State, StateError};
 use strongroom_store::directory::DataDir;
 use strongroom_store::replaced::set_database_aside;
 use strongroom_util::mutex::lock;
@@ -55,9 +56,9 @@ fn later_rules(
     if let Reply::Escrowed(escrowed) = &answer.reply
         && escrowed.position == position
     {
-        let mut key: KeyRecord = state.required(&escrowed.key_id.row_key())?;
-        LATER_SENDER.clone_into(&mut key.escrowed_by.name);
-        state.put(&key);
+        change_key(state, escrowed.key_id, |stored| {
+            LATER_SENDER.clone_into(&mut stored.key.escrowed_by.name)
+        })?;
     }
     Ok(answer)
 }
@@ -109,7 +110,7 @@ impl Cluster {
                 let second = lock(&self.acknowledged).len() + 1;
                 until("two more keys are acknowledged", || lock(&self.acknowledged).len() > second).await;
                 let key_id = lock(&self.acknowledged)[second];
-                let stored = || keys::key(&node.view().unwrap(), key_id).unwrap();
+                let stored = || computers::key(&node.view().unwrap(), key_id).unwrap();
                 until("the node has the key", || stored().is_some()).await;
                 if node.leads() && Build::that_stored(&stored().unwrap()) == build {
                     return;
@@ -132,7 +133,8 @@ impl Cluster {
             assert_eq!(own.digest, applied[0].digest, "node {id}");
             assert!(node.quarantine().is_none(), "node {id} is quarantined");
             let view = node.view().unwrap();
-            let stored = |key_id: &KeyId| keys::key(&view, *key_id).unwrap().expect("an acknowledged key");
+            let stored =
+                |key_id: &KeyId| computers::key(&view, *key_id).unwrap().expect("an acknowledged key");
             keys = lock(&self.acknowledged).iter().map(stored).collect();
         }
         keys

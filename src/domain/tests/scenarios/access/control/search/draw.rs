@@ -38,9 +38,8 @@ impl Search {
 
     pub(super) fn draw(&mut self) -> (Staff, Action) {
         let eve = |role| staff(role, "eve");
-        let known = Vec::from_iter(
-            self.fleet.replica.state.all::<MachineRecord>().unwrap().into_iter().map(|own| own.id),
-        );
+        let known =
+            Vec::from_iter(self.fleet.replica.state.all::<Computer>().unwrap().into_iter().map(|own| own.id));
         let (machine, other, key) =
             (self.one_of(&known), id(self.dice.pick(&MACHINES)), self.one_of(&self.keys()));
         let (name, second_name, key_id) =

@@ -7,13 +7,13 @@ mod draw;
 use std::collections::BTreeSet;
 
 use strongroom_domain::backups::commands::BackupAction;
-use strongroom_domain::computers::MachineRecord;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::people::invitations;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::salvage::Change;
-use strongroom_domain::testing::{node, variants_of};
+use strongroom_domain::testing::{all_keys, node, variants_of};
 use strongroom_domain::{approvals, cluster, policy};
 use strongroom_values::sealed::Fingerprint;
 
@@ -89,7 +89,7 @@ impl Search {
     }
 
     fn keys(&self) -> Vec<KeyRecord> {
-        self.fleet.replica.state.all().unwrap()
+        all_keys(&self.fleet.replica.state)
     }
 
     /// A day passes. Jo works, and her agent replaces its key if it can.

@@ -14,11 +14,11 @@ use strongroom_values::ids::{Invalid, KeyId};
 use strongroom_values::refusal::Refusal;
 use strongroom_values::sealed::Sealed;
 
-use super::{ResealRecord, keyring, lookup};
 use crate::callers::Operation;
-use crate::cluster::ClusterEvent;
+use crate::cluster::{ClusterEvent, ResealRecord, keyring, lookup};
+use crate::computers::{self, change_key};
 use crate::context::{ApplyError, Context};
-use crate::keys::{self, KeyRecord, KeyringRecord};
+use crate::keys::{KeyRecord, KeyringRecord};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{RowsExt as _, StateExt as _};
 
@@ -79,7 +79,7 @@ pub(crate) fn apply(context: &mut Context<'_>, step: &Reseal) -> Result<ResealRe
         return Err(ApplyError::OldDataKey { current });
     }
     let mut pass = begin_or_continue_pass(context, step)?;
-    let keys = keys::keys_after(context.state, step.after, step.rows as usize)?;
+    let keys = computers::keys_after(context.state, step.after, step.rows as usize)?;
     pass.done = keys.len() < step.rows as usize;
     pass.after = keys.last().map(|key| key.id).or(pass.after);
     for key in keys.into_iter().filter(|key| !key.is_sealed_under(current)) {
@@ -87,7 +87,7 @@ pub(crate) fn apply(context: &mut Context<'_>, step: &Reseal) -> Result<ResealRe
         match resealed.and_then(|resealed| with_new_sealing(key, resealed, current)) {
             None => pass.left += 1,
             Some(key) => {
-                context.state.put(&key);
+                change_key(context.state, key.id, |stored| stored.key = key)?;
                 pass.resealed += 1;
             }
         }

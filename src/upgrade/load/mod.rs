@@ -18,13 +18,10 @@ use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::cluster::{ClusterRecord, DepartedNode, NodeRecord, ResealRecord};
 use strongroom_domain::compliance::exemptions::ExemptionTally;
 use strongroom_domain::compliance::policy::CompliancePolicyRecord;
-use strongroom_domain::computers::devices::agent_record::AgentRecord;
 use strongroom_domain::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord, Namesakes};
 use strongroom_domain::computers::exemption::Exemption;
-use strongroom_domain::computers::inventory::InventoryRecord;
 use strongroom_domain::computers::names::MachineName;
-use strongroom_domain::computers::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
-use strongroom_domain::computers::{MachineRecord, UserMachine};
+use strongroom_domain::computers::reported::{ComplianceChange, HistoryIndex, LastContact};
 use strongroom_domain::context::requests::RequestSlot;
 use strongroom_domain::denials::DenialTally;
 use strongroom_domain::directory::lookup::DirectoryRun;
@@ -34,7 +31,7 @@ use strongroom_domain::import_log::limit::UserChanges;
 use strongroom_domain::import_log::totals::ImportChanges;
 use strongroom_domain::keys::past::KeyPast;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineKey, OlderKey};
+use strongroom_domain::keys::{KeyHistory, KeyringRecord};
 use strongroom_domain::notify::ReceiverRecord;
 use strongroom_domain::people::Person;
 use strongroom_domain::people::invitations::{
@@ -66,9 +63,14 @@ use strongroom_store::view::View;
 use strongroom_values::ids::Timestamp;
 
 use crate::levels::{IndexProgress, UnfinishedReleases};
-use crate::old::access::{Evidence, KeyEvidence, convert_denial};
+use crate::old::access::{KeyEvidence, convert_denial};
 use crate::old::edit::{self, field};
 use crate::old::{self};
+
+pub(crate) use self::computers::ListedUsers;
+pub use self::computers::keys_in_row;
+
+mod computers;
 
 /// Releases after 0.2.0 kept their new tables in this one, each under its number. Under the number of an older table, they
 /// kept further fields of its rows.
@@ -187,8 +189,12 @@ pub(crate) fn load_row(
             let overruled = further()?.denial;
             row.changed(|row| Approval { overruled, ..row })
         }
-        // The further fields of those four, and the second row of a computer, which was written only with its first.
-        (HOST, [AUDIT | 10 | 13 | 16 | 38, ..]) => Ok(()),
+        (5, _) => computers::load_computer(old, &mut row),
+        (6, _) => computers::load_key(old, &mut row),
+        // The further fields of the first four, and the parts of computers and of keys, which are loaded with those.
+        (HOST, [AUDIT | 10 | 13 | 16 | 38 | 150, ..]) | (7 | 8 | 21 | 28 | 31 | 38, _) => Ok(()),
+        (18, _) => decode::<KeyHistory>(table, "KeyHistory", value).map(drop),
+        (32, _) => decode::<computers::Origin>(table, "KeyOrigin", value).map(drop),
         (HOST, [6, ..]) => row.edited(|row, key, mut past| {
             if let Some(evidence) = KeyEvidence::take(&mut past)? {
                 row.add(&Keyed { key: KeyEvidence::row_key(key), row: evidence });
@@ -202,7 +208,7 @@ pub(crate) fn load_row(
         (HOST, [141, ..]) => row.same::<Keyed<HandedOver>>(),
         (HOST, [142, ..]) => row.same::<Keyed<LastEnding>>(),
         (HOST, [143, ..]) => row.same::<Keyed<LastErasure>>(),
-        (HOST, [150, ..]) => row.same::<Keyed<AgentRecord>>(),
+
         (HOST, [160, ..]) => row.same::<Keyed<Control>>(),
         (HOST, [161, ..]) => row.same::<Keyed<UserChanges>>(),
         (HOST, [162, ..]) => row.same::<Keyed<Request>>(),
@@ -221,45 +227,32 @@ pub(crate) fn load_row(
         (2, _) => row.same::<Heads>(),
         (3, _) => row.same::<KeyringRecord>(),
         (4, _) => row.same::<NodeRecord>(),
-        (5, _) => row.same::<MachineRecord>(),
-        (6, _) => row.same::<KeyRecord>(),
-        (7, _) => row.same::<MachineKey>(),
-        (8, _) => row.same::<UserMachine>(),
+
         (11, _) => row.same::<RequestSlot>(),
         (12, _) => row.same::<DepartedNode>(),
         (POLICY, _) => row.same::<PolicyRecord>(),
         (15, _) => row.same::<RevealTally>(),
         (17, _) => row.same::<ReconciledEntry>(),
-        (18, _) => row.same::<KeyHistory>(),
+
         (19, _) => row.same::<DenialTally>(),
         (20, _) => row.same::<ResealRecord>(),
-        (21, _) => row.same::<ComplianceRecord>(),
+
         (22, _) => row.same::<ComplianceChange>(),
         (23, _) => row.same::<Exemption>(),
         (24, _) => row.same::<CompliancePolicyRecord>(),
         (25, _) => row.same::<UsedApproval>(),
         (26, _) => row.same::<LastContact>(),
         (27, _) => row.same::<HistoryIndex>(),
-        (28, _) => row.same::<InventoryRecord>(),
+
         (29, _) => row.same::<ExemptionTally>(),
         (30, _) => row.same::<MachineName>(),
-        (31, _) => row.same::<OlderKey>(),
-        (32, _) => row.same::<KeyOrigin>(),
+
         (HOST, []) => row.same::<ReviewRecord>(),
         (34, _) => row.same::<SessionGeneration>(),
         (35, _) => row.same::<EnrolmentKeyRecord>(),
         (36, _) => row.same::<DeviceRecord>(),
         (37, _) => row.same::<BackupRecord>(),
-        (38, _) => {
-            let usage = old.get(HOST, &[&[table], key].concat())?;
-            let usage = usage.map(|usage| hosted(&usage)).transpose().map_err(unreadable(HOST))?;
-            let split = edit::tree("MachineAccess", value)
-                .and_then(|row| Evidence::split(row, usage.map(|(_, usage)| usage)));
-            let (access, evidence) = split.map_err(unreadable(table))?;
-            row.add(&Keyed { key: Evidence::row_key(&access.machine), row: evidence });
-            row.add(&access);
-            Ok(())
-        }
+
         (39, _) => row.same::<Person>(),
         (40, _) => row.same::<PersonIndex>(),
         (41, _) => row.same::<AuditExpiry>(),
