@@ -14,11 +14,12 @@
 //! | `fields` | the checks that every key and machine must pass |
 //! | `cells`, `dn`, `guid`, `volumes` | keys, distinguished names, ids and volumes, as other systems write them |
 //! | `notes`, `retired` | what a source knows about its keys and machines |
-//! | `owners` | who uses a machine, if the rows of a file disagree |
+//! | `contested` | the rows of a file that disagree with others |
 //! | `dropped` | the names of fields that are not read |
 
 mod cells;
 mod columns;
+mod contested;
 mod csv;
 mod dn;
 mod dropped;
@@ -28,7 +29,6 @@ mod json;
 mod ldif;
 mod lines;
 mod notes;
-mod owners;
 mod people;
 mod retired;
 mod table;
@@ -39,19 +39,19 @@ mod volumes;
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use strongroom_values::deposit::{ImportedDeposit, Label};
+use strongroom_values::ids::{Invalid, MachineId, VolumeId};
+use strongroom_values::inventory::ImportedMachine;
+use strongroom_values::secrets::SecretKind;
+
+use self::contested::Contested;
+use self::retired::RetiredMachines;
 pub use columns::ColumnMapping;
 pub use csv::CsvRows;
 pub use json::{JsonRows, ObjectReader};
 pub use ldif::LdifRows;
 pub use lines::LINE_MAX_BYTES;
 pub use people::{AccountRow, PeopleRows};
-use strongroom_values::deposit::{ImportedDeposit, Label};
-use strongroom_values::ids::{Invalid, MachineId, Timestamp, UserName, VolumeId};
-use strongroom_values::inventory::ImportedMachine;
-use strongroom_values::secrets::SecretKind;
-
-use self::owners::Owners;
-use self::retired::RetiredMachines;
 
 /// The volume of a key if the file does not name one.
 pub const UNKNOWN_VOLUME: &str = strongroom_values::ids::VolumeId::UNKNOWN;
@@ -166,12 +166,12 @@ pub struct ImportRows {
     pub unknown_columns: Vec<String>,
     rows: Box<dyn FormatRows + Send>,
     retired: RetiredMachines,
-    owners: Owners,
-    /// Reads the whole file beforehand, for `retired` and `owners`.
+    contested: Contested,
+    /// Reads the whole file beforehand, for `retired` and `contested`.
     again: Option<SecondPass>,
     /// That has happened. In a pipe, only the earlier records count.
     has_read_all: bool,
-    /// The source's id of the last row's machine. [`ImportRow`] is released, so it cannot have this field.
+    /// The source's id of the last row's machine.
     source: Option<SourceId>,
 }
 
@@ -190,16 +190,6 @@ trait FormatRows: Iterator<Item = Result<ImportRow, ImportError>> {
         &[]
     }
 
-    /// When the device of the last record was enrolled, if the source says so.
-    fn enrolled_at(&self, _device: &str) -> Option<Timestamp> {
-        None
-    }
-
-    /// Whether the machine of this device has its serial number as its id.
-    fn is_by_serial(&self, _device: &str) -> bool {
-        false
-    }
-
     /// How far the id of this device and its user can be trusted.
     fn device_notes(&self, _device: &str) -> DeviceNotes {
         DeviceNotes::default()
@@ -213,30 +203,20 @@ pub struct DeviceNotes {
     pub has_uncertain_id: bool,
     /// The user is Intune's `userPrincipalName`, which stays the user who enrolled the device.
     pub names_enroller: bool,
-    /// The file names a primary user or an owner who is not that user.
-    pub overrules_enroller: bool,
 }
 
 /// The id that a source has for the machine of a row.
 pub struct SourceId {
     /// The id in the source.
     pub id: MachineId,
-    /// The file has other devices of the machine's name, with the same users.
-    pub shares_name: bool,
+
     /// What the source says about the device.
     pub notes: DeviceNotes,
-    /// The name and the domain of the row's key, which another device of the file has too. The key is kept apart, under `id`.
-    pub left_name: Option<(MachineId, String)>,
+
     /// What the row calls its machine, if the cluster has found another by this id.
     pub followed_from: Option<MachineId>,
     /// The cluster knew the device with this row's machine and key before the row was stored.
     pub is_complete: bool,
-    /// When the device was enrolled, or made its newest key in the file.
-    pub seen_at: Option<Timestamp>,
-    /// The users in the row, also if it may not assign them.
-    pub users: Vec<UserName>,
-    /// The row is of a device that has lost its name to another one in the file. Its id must join no key.
-    pub is_replaced: bool,
 }
 
 impl ImportRows {
@@ -258,7 +238,7 @@ impl ImportRows {
 
     /// Whether `row` is a key whose effect depends on the order in which the keys of its machine are stored.
     pub fn is_contested(&self, row: &ImportRow) -> bool {
-        self.owners.is_contested(row)
+        self.contested.is_contested(row)
     }
 
     /// The source's id of the machine of the last row, if the cluster must hear of it.
@@ -272,43 +252,22 @@ impl ImportRows {
             // Errors are reported when the first pass comes to them.
             while let Some(Ok(other)) = whole.next() {
                 self.retired.learn(&other);
-                self.owners.learn(&other, whole.enrolled_at(&other.device));
+                self.contested.learn(&other);
             }
             self.has_read_all = true;
         } else if !self.has_read_all {
             self.retired.learn(&row);
-            self.owners.learn(&row, self.rows.enrolled_at(&row.device));
+            self.contested.learn(&row);
         }
         self.retired.correct(&mut row);
-        self.source = self.settle_device(&mut row);
-        Ok(row)
-    }
-
-    /// Corrects `row` by what the file says about the other devices of its name, and returns the id of its own.
-    fn settle_device(&self, row: &mut ImportRow) -> Option<SourceId> {
-        if row.device.is_empty() {
-            return None;
-        }
-        let stated = row.device.parse().ok().filter(MachineId::is_source_id);
-        let (seen_at, users) = (self.owners.seen_at(row), owners::users_of(row).to_vec());
-        let left_name = self.owners.correct(row, self.rows.is_by_serial(&row.device));
-        let is_replaced = row.device.is_empty();
-        self.owners.drop_shared_id(row);
-        let id = match &row.record {
-            ImportRecord::Key(key) if left_name.is_some() => key.deposit.machine.clone(),
-            _ => stated.filter(|_| is_replaced || !row.device.is_empty())?,
-        };
-        Some(SourceId {
+        self.contested.drop_shared_id(&mut row);
+        self.source = row.device.parse().ok().filter(MachineId::is_source_id).map(|id| SourceId {
             id,
-            shares_name: self.owners.shares_name(row),
             notes: self.rows.device_notes(&row.device),
-            left_name,
             followed_from: None,
             is_complete: false,
-            seen_at,
-            users,
-            is_replaced,
-        })
+        });
+        Ok(row)
     }
 }
 
@@ -346,7 +305,7 @@ pub fn rows(
         unknown_columns: rows.dropped().to_vec(),
         rows,
         retired: RetiredMachines::new(format),
-        owners: Owners::default(),
+        contested: Contested::default(),
         again,
         has_read_all: false,
         source: None,

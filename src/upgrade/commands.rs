@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use strongroom_domain::callers::scope::Scope;
 use strongroom_domain::callers::source::{Credential, RecordedSource, Source, Subject};
-use strongroom_domain::computers::listings::{DeviceFact, Listing};
+use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::escrow::Escrow;
@@ -56,22 +56,20 @@ pub(crate) enum Replaced {
     ImportMachines(Vec<ImportedMachine>),
     ImportKeys(Vec<ImportedKey>),
     Filing(Filing, Sealings),
-    JoinSources {
-        links: Vec<SourceLink>,
-        #[serde(default)]
-        facts: Vec<OldFact>,
-        sealings: Sealings,
-    },
+    JoinSources { links: Vec<OldLink>, sealings: Sealings },
     Review(Vec<ReviewedMachine>),
 }
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(serde::Serialize))]
-pub(crate) enum OldFact {
-    Listed(MachineId, Listing),
-    /// The Entra device of a key. Today only the key's own row says that.
-    #[cfg_attr(not(test), expect(dead_code))]
-    Key(KeyId, uuid::Uuid),
+pub(crate) struct OldLink {
+    pub source: MachineId,
+    pub label: MachineLabel,
+    #[serde(default)]
+    pub key: Option<KeyId>,
+    /// The importer had stored the key apart from the computer in the label.
+    #[serde(default)]
+    pub is_apart: bool,
 }
 
 #[derive(Deserialize)]
@@ -172,13 +170,14 @@ impl Replaced {
                 return Some((Action::Review(machines), Some(Sealings { copies: Vec::new(), joins })));
             }
             Self::Filing(filing, sealings) => return Some((filing.action()?, Some(sealings))),
-            Self::JoinSources { links, facts, sealings } => {
-                let listed = |fact| match fact {
-                    OldFact::Listed(machine, listing) => Some(DeviceFact(machine, listing)),
-                    OldFact::Key(..) => None,
-                };
-                let facts = facts.into_iter().filter_map(listed).collect();
-                return Some((Action::JoinSources { links, facts }, Some(sealings)));
+            Self::JoinSources { links, sealings } => {
+                let links = links.into_iter().filter(|link| !link.is_apart);
+                let links = Vec::from_iter(links.map(|OldLink { source, label, key, .. }| SourceLink {
+                    source,
+                    label,
+                    key,
+                }));
+                return (!links.is_empty()).then_some((Action::JoinSources { links }, Some(sealings)));
             }
         };
         Some((action, None))

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use strongroom_client::Deposit;
-use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::keys::KeyIndex;
 use strongroom_domain::state::Row;
 use strongroom_protocol::proto::{Consistency, FindRequest, NodeStatus, StatusResponse};
 use strongroom_store::applied::Applied;

@@ -13,6 +13,7 @@ use super::state::RecordLabel;
 /// The record of a key or a machine.
 pub(super) trait Record {
     fn domain(&self) -> &str;
+    fn users(&self) -> &[UserName];
 
     /// Gives it to `machine`, which it also calls `name`.
     fn move_to(&mut self, machine: MachineId, name: Option<&str>, written: &mut Label);
@@ -22,6 +23,10 @@ pub(super) trait Record {
 }
 
 impl Record for ImportedDeposit {
+    fn users(&self) -> &[UserName] {
+        self.deposit.user.as_slice()
+    }
+
     fn domain(&self) -> &str {
         &self.machine_domain
     }
@@ -37,6 +42,10 @@ impl Record for ImportedDeposit {
 }
 
 impl Record for ImportedMachine {
+    fn users(&self) -> &[UserName] {
+        &self.users
+    }
+
     fn domain(&self) -> &str {
         &self.description.domain
     }
@@ -96,23 +105,19 @@ impl ImportRun {
         if answer.is_stale {
             written.notes.is_retired = None;
             if record.drop_users() && self.purpose != Purpose::Verify {
-                let remark = "the users in this row are not assigned, because a newer device with the same \
-                    name has users, or the key is no longer in use. No action is needed unless they still \
-                    use the computer. If they do, run `strongroom machine user add COMPUTER USER`";
+                let remark = "the users in this row are not assigned, because its key is no longer in use. \
+                    No action is needed unless they still use the computer. If they do, run `strongroom machine user add COMPUTER USER`";
                 self.remark(label, None, Some(remark.to_owned()));
             }
         }
         self.state().shares_numbers |= answer.is_shared;
         let Some(source) = &mut label.source else { return };
-        source.is_complete = answer.is_complete && source.left_name.is_none();
-        if source.left_name.is_some() || !answer.machine.is_empty() {
+        source.is_complete = answer.is_complete;
+        if !answer.machine.is_empty() {
             // The row does not go to the machine that it names, so it neither makes nor confirms a rename.
             written.notes.rename = Renaming::Never;
         }
-        if source.left_name.is_some() && !answer.machine.is_empty() {
-            // Only the record of the replaced device is retired, and not the computer that has its key.
-            written.notes.is_retired = None;
-        }
+
         let Ok(machine) = answer.machine.parse::<MachineId>() else { return };
         let name = std::mem::replace(&mut label.machine, machine.clone());
         let has_only_id = name.has_host_of(&source.id);
@@ -140,12 +145,7 @@ impl DeviceLinks {
     pub(super) fn add(&mut self, run: &ImportRun, record: &(RecordLabel, (impl Record, Label))) {
         let source = record.0.source.as_ref().filter(|source| !source.is_complete);
         let (Some(mut row), Some(source)) = (source_row(record), source) else { return };
-        if let Some((name, domain)) = &source.left_name {
-            (row.machine, row.domain, row.is_apart) = (name.to_string(), domain.clone(), true);
-            // An earlier file without serial numbers may have stored the key under the name.
-            row.serial.clear();
-            row.users = names(&source.users);
-        } else if let Some(name) = &source.followed_from {
+        if let Some(name) = &source.followed_from {
             // The row does not say that the id belongs to the machine's present name.
             row.machine = name.to_string();
         }
@@ -171,18 +171,10 @@ fn source_row((label, (record, written)): &(RecordLabel, (impl Record, Label))) 
         domain: record.domain().to_owned(),
         serial: written.serial.clone(),
         key_id: label.key_id.map(|id| id.to_string()).unwrap_or_default(),
-        shares_name: source.shares_name,
-        is_apart: false,
-        seen_at_ms: source.seen_at.map(|at| at.0),
-        is_replaced: source.is_replaced,
+
         has_uncertain_id: source.notes.has_uncertain_id,
         names_enroller: source.notes.names_enroller && !written.notes.overrules,
-        overrules_enroller: source.notes.overrules_enroller,
-        // A key that is kept apart may follow its id to the machine of its name, where its user is not assigned.
-        users: if source.left_name.is_some() { Vec::new() } else { names(&source.users) },
+        users: record.users().iter().map(UserName::to_string).collect(),
+        ..SourceRow::default()
     })
-}
-
-fn names(users: &[UserName]) -> Vec<String> {
-    users.iter().map(UserName::to_string).collect()
 }

@@ -19,9 +19,9 @@ use tonic::Code;
 use super::changes::DatedKey;
 use super::held::{HELD_MAX_KIB, HELD_OF_DIRECTORY_MAX_KIB, HeldRecords};
 use super::join::DeviceLinks;
+use super::known;
 use super::run::{ImportItem, ImportRun, Purpose};
 use super::state::RecordLabel;
-use super::{ambiguity, known};
 use crate::Failure;
 
 /// Most keys that wait for the end of the file because their computers may have been renamed.
@@ -109,15 +109,7 @@ impl ImportRun {
             self.send_keys(client, keys).await?;
             let is_last = !held.is_full();
             let (keys, machines) = held.into_rounds();
-            let is_untouched = keys.is_empty() && self.state().last_answered == 0;
-            if is_untouched
-                && is_last
-                && self.purpose != Purpose::Verify
-                && let Err(failure) = ambiguity::check(client, machines.iter().flatten()).await
-            {
-                self.state().ended.get_or_insert(failure);
-                return Ok(());
-            }
+
             for round in keys {
                 self.send_keys(client, stream::iter(round)).await?;
             }

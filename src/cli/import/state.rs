@@ -50,17 +50,14 @@ impl RecordLabel {
     /// The name of its computer, if it has one.
     pub(super) fn name(&self) -> Option<&MachineId> {
         let source = self.source.as_ref();
-        let left = source
-            .and_then(|own| own.left_name.as_ref().map(|(name, _)| name).or(own.followed_from.as_ref()));
+        let left = source.and_then(|own| own.followed_from.as_ref());
         let mut names = left.filter(|name| !name.is_source_id()).into_iter().chain([&self.machine]);
         names.find(|name| !name.is_stand_in())
     }
 
     /// Whether the cluster must hear of the device again once this key is stored.
     pub(super) fn needs_link(&self) -> bool {
-        self.source.as_ref().is_some_and(|own| {
-            own.followed_from.is_some() || own.left_name.is_some() || !own.id.is_source_number()
-        })
+        self.source.as_ref().is_some_and(|own| own.followed_from.is_some() || !own.id.is_source_number())
     }
 }
 

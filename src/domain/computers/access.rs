@@ -11,7 +11,7 @@ use super::devices::installations::{Installation, LockedKey, host_of};
 use super::devices::system_volume::SystemVolume;
 use super::devices::{KnownDevice, Sender};
 use super::life::MachineLife;
-use super::listings::{Listing, Stated};
+
 use super::need::{FormerUser, WaitingTime};
 use crate::ties::assignments::{Assignment, Assignments, Imports};
 
@@ -114,9 +114,6 @@ pub struct Access {
     /// The import that gave the computer its OU.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit_import: Option<RequestId>,
-    /// The Entra devices that imports have listed under the computer's name.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub listings: Vec<Stated<Listing>>,
 }
 
 /// A source has listed a key under its own ID for the computer.
@@ -164,7 +161,6 @@ impl Access {
             imported_needs: None,
             source_imports: BTreeMap::new(),
             unit_import: None,
-            listings: Vec::new(),
         }
     }
 

@@ -157,8 +157,7 @@ impl AccessEdit {
         }
         let unshared = unmark_unused_shared_keys(context, &mut access)?;
         access.assignments.bound();
-        let listings = std::mem::take(&mut access.listings);
-        access.listings = access.bounded_listings(listings);
+
         keep::keep_with_machine(context, &mut access, &before.assignments)?;
         access.bound_closed_keys(context.state)?;
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {

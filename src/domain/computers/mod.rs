@@ -4,7 +4,7 @@
 //! | file | contents |
 //! |---|---|
 //! | [`row`] | that row, and what lies beside it |
-//! | [`access`](mod@access), `listings` | the part of it that says who uses the computer, and what it is called |
+//! | [`access`](mod@access) | the part of it that says who uses the computer, and what it is called |
 //! | `exemption` | its exemption from the compliance policy |
 //! | `basics`, `edit` | create it, and change its users, devices and names |
 //! | `names` | which computer a name means, and its labels |
@@ -26,7 +26,7 @@ pub mod exemption;
 
 pub mod keys;
 pub mod life;
-pub mod listings;
+
 pub mod lookup;
 pub mod names;
 pub mod need;

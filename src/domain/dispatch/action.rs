@@ -13,7 +13,7 @@ use crate::cluster::members::{AdmitNode, Initialize, NodePlace, RemoveNode};
 use crate::cluster::recipients::RecipientChange;
 use crate::compliance::exemptions::{DecideExemption, RequestExemption};
 use crate::compliance::upload::Contact;
-use crate::computers::listings::DeviceFact;
+
 use crate::computers::names::labels::MachineLabel;
 use crate::computers::reported::MachineReport;
 use crate::computers::reported::agent::AgentReport;
@@ -155,9 +155,6 @@ pub enum Action {
     JoinSources {
         /// The rows that have such an id.
         links: Vec<SourceLink>,
-        /// What they say about Entra's devices.
-        #[serde(default)]
-        facts: Vec<DeviceFact>,
     },
     /// Link the names of people, and note whose accounts are disabled.
     ImportAccounts(Vec<ImportedAccount>),

@@ -101,9 +101,7 @@ pub(super) fn apply(context: &mut Context<'_>, action: &Action) -> Result<Reply,
         Action::ImportMachines(machines) => {
             computer_rows::apply(context, machines).map(Reply::MachinesImported)
         }
-        Action::JoinSources { links, facts } => {
-            imports::sources::commands::apply(context, links, facts).map(done)
-        }
+        Action::JoinSources { links } => imports::sources::commands::apply(context, links).map(done),
         Action::Access(AccessAction::ImportPeople(people)) => {
             directory::names::import(context, people).map(Reply::PeopleImported)
         }

@@ -2,31 +2,11 @@
 //!
 //! A lost undo is stored as a mark on its import.
 
-use std::collections::BTreeSet;
-
 use strongroom_values::ids::{RequestId, Timestamp};
 
-use super::ImportLog;
 use crate::state::decision::Decision;
 use crate::state::keyed::KeyedRow as _;
-use crate::state::{Rows, RowsExt as _, State, StateError};
-
-/// Whether `import` is still in effect. A lost undo does not count here.
-pub(crate) fn is_in_effect(rows: &dyn Rows, import: RequestId) -> Result<bool, StateError> {
-    Ok(rows.shared::<ImportLog>(import.0.as_bytes())?.is_none_or(|log| log.undone_at.is_none()))
-}
-
-/// Those of `imports` that are undone. A lost undo does not count here.
-pub(crate) fn undone_among<'a>(
-    rows: &dyn Rows,
-    imports: impl Iterator<Item = &'a RequestId>,
-) -> Result<BTreeSet<RequestId>, StateError> {
-    let mut undone = BTreeSet::new();
-    for import in BTreeSet::from_iter(imports.copied()) {
-        undone.extend((!is_in_effect(rows, import)?).then_some(import));
-    }
-    Ok(undone)
-}
+use crate::state::{Rows, State, StateError};
 
 /// When `import` was undone, if a restore has lost that undo.
 pub fn lost_undo(rows: &dyn Rows, import: RequestId) -> Result<Option<Timestamp>, StateError> {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `key_rows`, `computer_rows` | store the rows of an import |
 //! | `sources` | matches a row by the ID that Entra, Fleet or Jamf has for the computer |
-//! | `stated_users` | whether the users in a row are left out before it is committed |
+
 //! | `preview` | applies rows to a copy of the state, for a dry run |
 //! | `undo` | takes an import back |
 
@@ -12,7 +12,5 @@ pub(crate) mod computer_rows;
 pub mod key_rows;
 pub mod preview;
 pub mod sources;
-pub(crate) mod stated_users;
-pub(crate) mod undo;
 
-pub use self::stated_users::StatedUsers;
+pub(crate) mod undo;

@@ -57,7 +57,7 @@ impl Access {
         self.listed_serial = self.listed_serial.take().or(other.listed_serial.take());
         self.unit_import = self.unit_import.or(other.unit_import);
         self.source_imports.extend(take(&mut other.source_imports));
-        self.listings.extend(take(&mut other.listings));
+
         if let Some((time, patterns)) = other.imported_needs.take() {
             let needs = self.imported_needs.get_or_insert((time, Vec::new()));
             needs.0 = needs.0.with(time);

@@ -118,6 +118,11 @@ impl AssignedBy {
         matches!(self, Self::Import { object, .. } if *object == id)
     }
 
+    /// The ID that its source has for the computer.
+    pub fn object(&self) -> Option<Uuid> {
+        if let Self::Import { object, .. } = self { *object } else { None }
+    }
+
     /// Whether `import` is one of the imports that the assignment rests on.
     pub fn has_import(&self, import: RequestId) -> bool {
         matches!(self, Self::Import { imports, .. } if imports.0.contains(&import))

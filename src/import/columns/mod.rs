@@ -377,7 +377,6 @@ impl TableHeader {
             names_enroller: self.name_of(Device) == "azureaddeviceid"
                 && (self.has(ImportColumn::Serial) || self.is_by_serial())
                 && self.name_of(User) == "userprincipalname",
-            overrules_enroller: false,
         }
     }
 

@@ -49,12 +49,7 @@ impl ReferredMachine {
     }
 
     pub(super) fn notes(&self) -> DeviceNotes {
-        let is_other = !self.enroller.is_empty() && lower(self.best_users()) != lower(&self.enroller);
-        DeviceNotes {
-            has_uncertain_id: false,
-            names_enroller: self.lacks_primary && self.owners.is_empty(),
-            overrules_enroller: is_other && !self.best_users().is_empty(),
-        }
+        DeviceNotes { has_uncertain_id: false, names_enroller: self.lacks_primary && self.owners.is_empty() }
     }
 
     /// Whether only a key has named it, and no serial number or user is known.

@@ -29,7 +29,7 @@ mod vendors;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io::Read;
 
-use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_values::ids::{Invalid, MachineId};
 
 use self::gaps::{Gaps, error_reply};
 use self::headers::HeaderCache;
@@ -357,14 +357,6 @@ impl<R: Read> FormatRows for JsonRows<R> {
 
     fn mapping(&self) -> Vec<String> {
         self.shapes.values().map(|shape| shape.mapping()).chain(self.headers.mapping()).collect()
-    }
-
-    fn enrolled_at(&self, device: &str) -> Option<Timestamp> {
-        self.machines.machine(device).ok()??.enrolled_at
-    }
-
-    fn is_by_serial(&self, device: &str) -> bool {
-        device.parse::<KeyId>().is_err() && self.shapes.values().any(|shape| shape.vendor != Vendor::Graph)
     }
 
     fn device_notes(&self, device: &str) -> DeviceNotes {

@@ -8,7 +8,6 @@ use strongroom_domain::computers::names::{NamedMachine, resolve};
 use strongroom_domain::computers::{self, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::import_log::ImportOutcome;
-use strongroom_domain::imports::StatedUsers;
 use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{
@@ -36,17 +35,15 @@ impl Service {
         wire::check_count("machines", messages.len(), MACHINES_PER_ENTRY_MAX)?;
         let (mut machines, mut labels) = (Vec::new(), Vec::new());
         let (mut refusals, mut notes) = (Vec::new(), Vec::new());
-        let stated_users = StatedUsers::read(&self.node.view()?)?;
+
         for message in messages {
             let (serial, unit) = (message.serial.clone(), message.unit.clone());
             refusals.push(match self.read_machine(message) {
-                Ok((mut machine, noted)) => {
+                Ok((machine, noted)) => {
                     let label =
                         MachineLabel::read(machine.machine.clone(), &machine.description.domain, "", &serial)
                             .in_unit(&unit);
-                    if !stated_users.count(&self.node.view()?, &label, &machine.users, noted.overrules)? {
-                        machine.users.clear();
-                    }
+
                     labels.extend(Some((machines.len(), label)).filter(|(_, label)| !label.is_blank()));
                     machines.push(machine);
                     notes.push(noted);

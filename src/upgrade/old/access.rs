@@ -7,7 +7,7 @@ use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::callers::reason::{EndCause, Reason};
 use strongroom_domain::computers::Access;
-use strongroom_domain::computers::listings::Stated;
+
 use strongroom_domain::salvage::Change;
 use strongroom_domain::state::Table;
 use strongroom_domain::state::keyed::KeyedRow;
@@ -77,6 +77,40 @@ pub(crate) struct OldUsage {
     /// The users that only a salvage has found.
     pub lost_users: Vec<Unread>,
     pub renames: Renames,
+    /// The Entra devices that imports have listed under the computer's name.
+    pub listings: Vec<Stated<Listing>>,
+}
+
+/// A fact, with the imports that have stated it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Stated<T> {
+    pub fact: T,
+    pub imports: Vec<RequestId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Listing {
+    pub device: Uuid,
+    /// Hashes of the names of its users.
+    pub users: Vec<Uuid>,
+    pub tie: Link,
+}
+
+/// How the row of a device was matched to the computer.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Link {
+    /// Not at all: it only had the same name.
+    Namesake,
+    Own,
+    Serial,
+}
+
+impl Listing {
+    /// Whether its row has assigned `user` to the computer.
+    pub fn assigns(&self, user: &UserName) -> bool {
+        let hash = RequestId::derived(&[b"listed user", user.folded().as_bytes()]).0;
+        self.tie != Link::Namesake && self.users.contains(&hash)
+    }
 }
 
 /// A record of which only the existence matters.
@@ -177,7 +211,6 @@ impl KeyEvidence {
 
     /// Takes the old fields out of the plain record of a key's past.
     pub fn take(past: &mut Value) -> Result<Option<Self>, FormatError> {
-        items(past, "devices").iter_mut().for_each(|stated| remove(stated, &["waits_since"]));
         let old: Self = read(past)?;
         remove(past, &["user_waits_since", "namesake", "devices"]);
         Ok((old.is_doubted() || !old.devices.is_empty()).then_some(old))
@@ -227,11 +260,11 @@ impl Renames {
 fn without_evidence(mut usage: Value) -> Value {
     let row = &mut usage;
     remove(row, &["orders", "observed_since", "waiting_ends", "lost_users", "repetitions", "renames"]);
-    remove(row, &["machine", "retired_by_import_at"]);
+    remove(row, &["machine", "retired_by_import_at", "listings"]);
     for installation in items(row, "installations") {
         remove(installation, &["counts_days", "settled_at", "accounts"]);
     }
-    items(row, "listings").iter_mut().for_each(|stated| remove(stated, &["waits_since"]));
+
     usage
 }
 

@@ -37,7 +37,7 @@ use strongroom_values::ids::DeviceId;
 
 use super::levels::RawRows;
 use super::*;
-use crate::commands::{OldFact, Replaced, Sealings};
+use crate::commands::{OldLink, Replaced, Sealings};
 use crate::load::load_row;
 use crate::old::access::{KeyEvidence, convert_change, convert_denial};
 use crate::old::edit::{read, set, tree_of};
@@ -83,21 +83,25 @@ fn a_move_of_a_node_keeps_decoding() {
 
 #[test]
 fn the_facts_about_devices_keep_decoding() {
-    use strongroom_domain::computers::listings::{DeviceFact, Link, Listing, Stated};
+    use crate::old::access::Stated;
 
     #[derive(Deserialize)]
     enum Action {
-        JoinSources { facts: Vec<OldFact> },
+        JoinSources {},
     }
-    let (Action::JoinSources { facts }, loaded): (Action, Written) =
+    let (Action::JoinSources {}, loaded): (Action, Written) =
         old::testing::decode_vector(&stored("facts about devices").unwrap());
-    let (device, at) = (Uuid::from_u128(7), Some(Timestamp(9)));
-    let listed = |tie| DeviceFact(machine(), Listing { device, users: vec![Uuid::max()], seen_at: at, tie });
-    let expected = dispatch::Action::JoinSources {
-        links: Vec::new(),
-        facts: [Link::Namesake, Link::Own, Link::Serial].map(listed).into(),
+    let (device, label) = (Uuid::from_u128(7), labels::MachineLabel::read(machine(), "", "", ""));
+    let link = |source: &str, is_apart| OldLink {
+        source: source.parse().unwrap(),
+        label: label.clone(),
+        key: None,
+        is_apart,
     };
-    let old = Replaced::JoinSources { links: Vec::new(), facts, sealings: Sealings::default() };
+    let joined = SourceLink { source: "host-fleet-7".parse().unwrap(), label: label.clone(), key: None };
+    let expected = dispatch::Action::JoinSources { links: vec![joined] };
+    let links = vec![link("host-fleet-7", false), link("host-fleet-8", true)];
+    let old = Replaced::JoinSources { links, sealings: Sealings::default() };
     let command = OldCommand::decode(&old_bytes(&typed(expected.clone()), old)).unwrap().unwrap().command;
     assert_eq!(command.action, expected);
 
@@ -178,9 +182,8 @@ fn a_denial_with_a_reason_that_is_gone_gets_the_nearest_one() {
 #[test]
 fn the_sources_and_the_counts_of_imports_keep_decoding() {
     let label = labels::MachineLabel::read(machine(), "a", "b", "SN-1");
-    let links =
-        vec![SourceLink { source: "host-fleet-7".parse().unwrap(), label, key: None, is_apart: false }];
-    let action: Action = Action::JoinSources { links, facts: Vec::new() };
+    let links = vec![SourceLink { source: "host-fleet-7".parse().unwrap(), label, key: None }];
+    let action: Action = Action::JoinSources { links };
     let mut written = Written(Vec::new());
     totals::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
         .put_into(&mut written, &[1]);

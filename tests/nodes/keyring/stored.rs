@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
+use strongroom_domain::computers::Computer;
+use strongroom_domain::computers::keys::stored::KeyApart;
 use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_domain::state::Row;
 use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
@@ -37,7 +39,11 @@ pub fn stored(test: &TestCluster, node: NodeId) -> Stored {
     let [record]: [KeyringRecord; 1] = rows(test, node).try_into().expect("one keyring");
     let key = NodeKey::load(&data(test, node).join("identity.key")).expect("its private identity");
     let keyring = Keyring::open(&record.age_file, &key).expect("its own keyring");
-    Stored { keys: rows(test, node), record, keyring }
+    let in_rows = rows(test, node).into_iter().flat_map(|computer: Computer| computer.keys);
+    let apart = rows(test, node).into_iter().map(|apart: KeyApart| apart.stored);
+    let mut keys = Vec::from_iter(in_rows.chain(apart).map(|stored| stored.key));
+    keys.sort_by_key(|key| key.id);
+    Stored { keys, record, keyring }
 }
 
 impl Stored {

@@ -1,8 +1,8 @@
 //! A removed node can still decrypt the keys from before its removal, but none that were escrowed later.
 
 use strongroom_config::Config;
-use strongroom_domain::cluster;
-use strongroom_domain::keys::{self, KeyRecord, KeyringRecord};
+use strongroom_domain::keys::{KeyRecord, KeyringRecord};
+use strongroom_domain::{cluster, computers};
 use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
 use strongroom_replication::storage::{Storage, StorageOptions};
 use strongroom_store::directory::DataDir;

@@ -154,13 +154,23 @@ pub(crate) fn apply_row(
             edit.access.imports.add(UNRECORDED);
         }
         edit.access.imports.add(log.id);
-        commands::note_source(context, edit, notes.is_retired)?;
+        let is_replaced = match notes
+            .object
+            .filter(|object| edit.access.object_keys.iter().any(|pair| pair.object != *object))
+        {
+            Some(object) if notes.is_retired == Some(true) => {
+                edit.access.is_replaced(object, &DriveKey::all_of(context.state, &edit.access.machine)?)
+            }
+            _ => false,
+        };
+
+        commands::note_source(context, edit, notes.is_retired.filter(|_| !is_replaced))?;
     }
     let row = SourceRow {
         import: import_log::current(context).unwrap_or(context.request),
         overrules: notes.overrules,
         only_proposes: notes.only_proposes,
-        users,
+        users: &edit.access.users_who_count(context.state, users, notes.overrules)?,
         object: notes.object,
         key: key.map(|(key, _)| key),
         is_new_key: key.is_some_and(|(_, is_new)| is_new),

@@ -1,6 +1,8 @@
 //! Hands a row of an import to the [rule](crate::ties), with the keys that the row may tie, and ends the ties that it disproves.
 
-use strongroom_values::ids::{KeyId, RequestId, Timestamp, UserName};
+use std::collections::BTreeSet;
+
+use strongroom_values::ids::{KeyId, LOCAL_DOMAIN, RequestId, Timestamp, UserName};
 use uuid::Uuid;
 
 use crate::callers::reason::EndCause;
@@ -29,6 +31,26 @@ pub(crate) struct SourceRow<'a> {
 }
 
 impl Access {
+    /// Those `users` of a row who count. The policy may exclude some. And local accounts replace no imported domain user unless the
+    /// row `overrules`, because they are usually names that have lost their domain.
+    pub(super) fn users_who_count(
+        &self,
+        rows: &dyn Rows,
+        users: &[UserName],
+        overrules: bool,
+    ) -> Result<Vec<UserName>, StateError> {
+        let mut counted = Vec::new();
+        for user in users {
+            counted.extend((!Account::named(rows, user)?.is_excluded).then(|| user.clone()));
+        }
+        let is_local = |user: &UserName| user.domain() == LOCAL_DOMAIN;
+        let has_domain_user = self.current().any(|own| own.source.is_import() && !is_local(&own.user));
+        if has_domain_user && !overrules && counted.iter().all(is_local) {
+            counted.clear();
+        }
+        Ok(counted)
+    }
+
     /// Records the object of the row's key. Returns whether the key is new, or new to its object.
     pub(crate) fn note_key_of_row(&mut self, row: &SourceRow<'_>) -> bool {
         let pair = row.key.zip(row.object);
@@ -49,7 +71,16 @@ impl Access {
             Some(object) => self.newest_of_object(object, row.key, all),
             None => Vec::from_iter(own.filter(|own| self.is_newest_of_user(own, all, row.import, &accounts))),
         };
-        keys.retain(|key| self.doubt_about(key.id).is_none() && (row.overrules || !self.is_wiped(key, all)));
+        keys.retain(|key| {
+            self.doubt_about(key.id).is_none()
+                && !self.is_outdated_by_other_object(key, all)
+                && (row.overrules || !self.is_wiped(key, all))
+        });
+        if let Some(object) = row.object.filter(|_| !accounts.is_empty()) {
+            let rivals = self.rival_objects(object, &accounts);
+            keys.retain(|key| !rivals.iter().any(|rival| self.may_have(*rival, key.id)));
+            self.end_ties_of(&rivals, (object, row.import), all, now);
+        }
         let stated = ImportedRow {
             import: row.import,
             object: row.object,
@@ -87,8 +118,7 @@ impl Access {
             };
             return self.current().filter(is_waiting).map(|named| Account::of(rows, named)).collect();
         }
-        let accounts = row.users.iter().map(|user| Account::named(rows, user));
-        accounts.filter(|account| !account.as_ref().is_ok_and(|account| account.is_excluded)).collect()
+        row.users.iter().map(|user| Account::named(rows, user)).collect()
     }
 
     /// The newest keys of `object`. The row of an older `key` gets none, because its file may be older than they are.
@@ -161,6 +191,24 @@ impl Access {
         Ok(false)
     }
 
+    /// Ends the ties that the `rivals` of `object` have made to keys that may be its own, or are older than its own.
+    fn end_ties_of(
+        &mut self,
+        rivals: &BTreeSet<Uuid>,
+        (object, import): (Uuid, RequestId),
+        all: &[DriveKey],
+        now: Timestamp,
+    ) {
+        for key in all.iter().filter(|_| !rivals.is_empty()) {
+            let is_older = all.iter().any(|own| self.lists(object, own.id) && key.is_outdated_by(own));
+            if is_older || self.may_have(object, key.id) {
+                self.assignments.end_key(key.id, (now, EndCause::NewerImport), Some(import), |own| {
+                    own.source.object().is_some_and(|other| rivals.contains(&other))
+                });
+            }
+        }
+    }
+
     /// A row that ties nobody to its `key` still contradicts the earlier imports that gave the key to somebody else.
     fn end_contradicted(&mut self, key: KeyId, row: &ImportedRow<'_>, now: Timestamp) {
         if !row.names_users || (!row.overrules && row.keys.iter().any(|(tied, _)| *tied == key)) {
@@ -173,19 +221,19 @@ impl Access {
     }
 
     /// A `new` key of a drive may be that of the next owner's installation, so the ties to the older ones end. Those that an
-    /// agent vouches for stay, and so do those of a second computer in the same file.
+    /// agent vouches for stay, and so do those of a second computer in a file without objects.
     fn end_outdated(&mut self, new: &DriveKey, all: &[DriveKey], row: &ImportedRow<'_>, now: Timestamp) {
         for old in self.outdated_by(new, all) {
             if self.is_on_system_volume(old) {
                 continue;
             }
-            let is_of_other_object = self.are_of_two_objects(old, new.id);
-            let is_namesake = !row.accounts.is_empty() && self.is_of_others(old, row.import, row.accounts);
-            self.assignments.end_key(old, (now, EndCause::NewVolume), Some(row.import), |own| {
-                let is_new_tie = own.tie(old).is_some_and(|tie| tie.imports.0.first() == Some(&row.import));
-                let is_kept = if is_of_other_object { is_new_tie } else { is_namesake };
-                !is_kept && !own.source.is_device()
-            });
+            let is_namesake = !row.accounts.is_empty()
+                && !self.are_of_two_objects(old, new.id)
+                && self.is_of_others(old, row.import, row.accounts);
+            if !is_namesake {
+                let end = (now, EndCause::NewVolume);
+                self.assignments.end_key(old, end, Some(row.import), |own| !own.source.is_device());
+            }
         }
     }
 

@@ -2,7 +2,6 @@
 
 use strongroom_values::ids::{MachineId, RequestId};
 
-use super::plan::Candidate;
 use super::{SourceLink, is_withheld};
 use crate::computers::access::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
 use crate::computers::devices::enrolled::has_no_device;
@@ -12,6 +11,7 @@ use crate::keys::past::KeyPast;
 use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::{Rows, StateError};
+use crate::ties::drives::DriveKey;
 
 /// What a [`SourceLink`] changes.
 pub(crate) enum LinkChange {
@@ -44,9 +44,7 @@ impl SourceLink {
             .and_then(|((_, listed), current)| (!listed.contains(&current)).then_some(listed));
         let is_unstated = other_imports.is_some_and(|listed| listed.len() < CLAIMS_MAX);
         let restated = is_unstated.then_some(LinkChange::Restated);
-        if self.is_apart && !(has_id && ids.len() == 1) {
-            return Ok(None);
-        }
+
         if !self.lacks_machine() {
             return Ok(self.change_of_machine(rows)?.or(restated));
         }
@@ -84,10 +82,10 @@ impl SourceLink {
         Ok(keys)
     }
 
-    /// Whether `machine` has other Entra devices, and all are older than the row's device.
-    fn is_newest_device_of(&self, rows: &dyn Rows, machine: &MachineId) -> Result<bool, StateError> {
+    /// Whether the row's device has the newest key of the computer, among the keys of all devices.
+    fn is_newest_device_of(&self, rows: &dyn Rows, access: &Access) -> Result<bool, StateError> {
         let Some(device) = self.source.guid() else { return Ok(false) };
-        Ok(Candidate::read(rows, machine.clone())?.listings().is_newest(device))
+        Ok(access.has_newest_key(device, &DriveKey::all_of(rows, &access.machine)?))
     }
 
     /// The change for a row that has both the source ID and the computer.
@@ -118,7 +116,7 @@ impl SourceLink {
             && access.serial.is_none()
             && access.former_ids.iter().all(MachineId::is_source_id);
         let is_renamed = (has_id || (!is_known && self.source.has_host_of(&holder)))
-            && (is_only_id || self.is_newest_device_of(rows, &holder)?)
+            && (is_only_id || self.is_newest_device_of(rows, &access)?)
             // The row may have created an empty record with the new name while the rename awaited approval.
             && first_keys_of(rows, &id, 1)?.is_empty()
             && source_ids_of(rows, &id)?.is_empty()

@@ -4,12 +4,10 @@
 
 use strongroom_values::ids::{MachineId, RequestId};
 
-use super::facts::FACTS_PER_ROW_MAX;
 use super::{LinkChange, SourceLink};
 use crate::callers::roles;
 use crate::computers::access::{FORMER_IDS_MAX, SOURCE_IDS_MAX};
 use crate::computers::edit::edit;
-use crate::computers::listings::{DeviceFact, Stated};
 use crate::computers::names::{MachineName, aliases};
 use crate::computers::{
     self, Access, MACHINES_PER_ENTRY_MAX, access_of, first_keys_of, keys_of, source_ids_of, stated_ids_of,
@@ -26,29 +24,14 @@ use crate::naming::{labels, merge};
 use crate::state::keyed::KeyedRow as _;
 use crate::state::{Row as _, StateError, StateExt as _};
 
-pub(crate) fn apply(
-    context: &mut Context<'_>,
-    links: &[SourceLink],
-    facts: &[DeviceFact],
-) -> Result<(), ApplyError> {
+pub(crate) fn apply(context: &mut Context<'_>, links: &[SourceLink]) -> Result<(), ApplyError> {
     if !is_importer(context) {
         return Err(roles::role_refusal(context.by().role, "import keys and machines").into());
     }
-    check_count(
-        "machines",
-        links.len().max(facts.len().div_ceil(FACTS_PER_ROW_MAX)),
-        MACHINES_PER_ENTRY_MAX,
-    )?;
+    check_count("machines", links.len(), MACHINES_PER_ENTRY_MAX)?;
     links.iter().try_for_each(SourceLink::check)?;
     import_log::begin(context)?;
-    // Store the facts first, so that they move along if a link renames or merges their computer.
-    for fact @ DeviceFact(machine, listing) in facts {
-        if fact.is_news(context.state, context.request)? {
-            let listings = access_of(context, machine)?
-                .listings_with(context.state, Stated::by(context.request, listing.clone()))?;
-            edit(context, machine, |access| access.listings = listings)?;
-        }
-    }
+
     refile::for_each(&uncontested(context, links)?, |link| store(context, link))?;
     Ok(())
 }
@@ -60,7 +43,7 @@ fn uncontested<'l>(
 ) -> Result<Vec<&'l SourceLink>, StateError> {
     let mut claims = Vec::new();
     for link in links {
-        let guid = link.source.guid().filter(|_| !link.is_apart && !link.lacks_machine());
+        let guid = link.source.guid().filter(|_| !link.lacks_machine());
         claims.push((guid, link.label.place(context.state)?.id(), link));
     }
     let consistent = claims.iter().filter(|(guid, machine, link)| {

@@ -11,10 +11,10 @@
 //! - A row that has both the ID and the computer adds the ID to that computer's former ids. If keys have arrived first,
 //!   their record is merged into the computer's.
 //! - A computer that only imports know is renamed when its GUID appears with a new name. If it has had several GUIDs,
-//!   it follows the newest: the stale devices keep the old name in Entra, and change nothing here. In no other case
+//!   it follows the one with the newest key: the stale devices keep the old name in Entra, and change nothing here. In no other case
 //!   does an ID move a key.
-//! - If an earlier file had another device with the same name, the row's device is that computer if it is newer, or
-//!   shares its serial number or a key. Otherwise it is a separate computer, stored under its GUID.
+//! - Devices with one name and no differing serial numbers are one computer. That gives nobody a key, because ties go by
+//!   the device and not by the record.
 //!
 //! The first imports that state an ID support it. When they are undone, the keys that were matched by the ID move back
 //! under it.
@@ -26,16 +26,14 @@
 //! |---|---|
 //! | `plan` | what an import does with a row, worked out before anything is committed |
 //! | `change` | what a row changes about IDs, names and keys |
-//! | `facts` | what a row says about an Entra device |
 
 mod change;
 pub(crate) mod commands;
-pub(crate) mod facts;
-mod listings;
+
 pub mod plan;
 
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_values::ids::{Invalid, KeyId, MachineId};
 
 pub(crate) use self::change::LinkChange;
 use crate::computers;
@@ -55,29 +53,17 @@ pub struct SourceLink {
     /// The id of the row's key, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<KeyId>,
-    /// The file has another device with this name and other users, so the importer has stored the key under `source`,
-    /// apart from that device's keys.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_apart: bool,
 }
 
-/// What else the row of a [`SourceLink`] and its file say about the device.
-#[derive(Debug, Default)]
+/// What else the row of a [`SourceLink`] says about its device.
+#[derive(Debug, Clone, Copy, Default)]
 pub struct RowDetails {
-    /// The file has other devices of that name, with the same users.
-    pub shares_name: bool,
-    /// The file gives the name to another device, so this ID must not bring keys to the computer with that name.
-    pub is_replaced: bool,
-    /// When the device was enrolled, or made its newest key.
-    pub seen_at: Option<Timestamp>,
-    /// The users in the row.
-    pub users: Vec<UserName>,
+    /// It names users.
+    pub has_users: bool,
     /// The ID is from a column that scripts also fill with Entra's object ID or Intune's own ID.
     pub has_uncertain_id: bool,
-    /// The user in the row is the one who enrolled the device in Intune, and may have handed it over since.
+    /// Its user is the one who enrolled the device in Intune, and may have handed it over since.
     pub names_enroller: bool,
-    /// The file names a better user than the one who enrolled the device.
-    pub overrules_enroller: bool,
 }
 
 impl SourceLink {
@@ -86,7 +72,7 @@ impl SourceLink {
     /// # Errors
     /// [`Invalid`] naming the field.
     pub fn check(&self) -> Result<(), Invalid> {
-        if !(self.is_apart || self.source.is_source_id()) || self.label.machine.is_stand_in() {
+        if !self.source.is_source_id() || self.label.machine.is_stand_in() {
             return Err(Invalid::new("source_id", "the ID that Entra, Fleet or Jamf has for the computer"));
         }
         self.label.machine.check_is_one().and(self.label.check())

@@ -22,6 +22,7 @@ use strongroom_values::secrets::check_is_none;
 use utoipa::ToSchema;
 
 use super::facts;
+use super::namesakes::namesakes;
 use super::problems::key_that_needs_a_user;
 use crate::key_cause;
 use crate::service::authz::Caller;
@@ -177,6 +178,13 @@ pub(super) fn open(
     let is_contested = computer
         .current()
         .any(|own| own.holds(key.id) || (own.source.is_device() && own.days.len() >= SIGN_IN_DAYS));
+    // A list cannot say which of two computers with one name has the keys that came with the name alone.
+    let mut has_namesake = false;
+    for other in
+        if proposed.is_empty() { Vec::new() } else { namesakes(rows, &computer.machine, &computer.machine)? }
+    {
+        has_namesake |= computers::required(rows, &other)?.key_count() == 0;
+    }
     let proposal = |(own, account): &(&Assignment, Account)| {
         let computers = rows.rows::<UserMachine>(&UserMachine::prefix(&own.user), None, MANY_COMPUTERS)?;
         let sign_ins = || computer.assignments.iter().filter(|other| other.source.is_device());
@@ -192,7 +200,7 @@ pub(super) fn open(
         let doubt = match () {
             () if is_contested || has_newcomer => "other-user",
             () if computers.len() >= MANY_COMPUTERS => "many-computers",
-            () if has_other_candidate => "several-users",
+            () if has_other_candidate || has_namesake => "several-users",
             () => "",
         };
         Ok(Proposal {

@@ -6,18 +6,15 @@ use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::dispatch::Action;
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::import_log::totals::ImportChanges;
-use strongroom_domain::imports::StatedUsers;
 use strongroom_domain::imports::preview::{ForeseenKey, ForeseenRow};
 use strongroom_domain::imports::sources::{RowDetails, SourceLink};
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::cache::Cached;
-use strongroom_protocol::proto;
 use strongroom_protocol::proto::{
-    CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
+    self, CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
 };
 use strongroom_store::transaction::Transaction;
 use strongroom_values::ids::{Invalid, LogPosition, MachineId, Timestamp};
-use strongroom_values::limits::USERS_MAX;
 
 use crate::raft::{NodeError, on_own_thread};
 use crate::service::authz::{Caller, current_import};
@@ -37,12 +34,12 @@ impl Service {
         let read = self.read_state(move |view| {
             let view = &Cached::new(view);
             let (mut rows, mut news) = (vec![proto::JoinedRow::default(); request.rows.len()], Vec::new());
-            let mut facts = Vec::new();
+
             for (row, joined) in request.rows.iter().zip(&mut rows) {
                 // A row that is not valid is refused when it is imported.
-                let Ok(link) = link(row) else { continue };
+                let (Ok(link), false) = (link(row), row.is_apart || row.is_replaced) else { continue };
                 let link = SourceLink { label: link.label.with_lost_zeros(view)?, ..link };
-                let plan = link.plan(view, import, &details(row))?;
+                let plan = link.plan(view, import, details(row))?;
                 joined.machine = plan.machine.map(String::from).unwrap_or_default();
                 joined.has_owner = plan.has_owner;
                 joined.is_rename = plan.is_rename;
@@ -50,15 +47,14 @@ impl Service {
                 joined.is_shared = plan.is_shared;
                 joined.is_stale = plan.is_stale;
                 news.extend(plan.news.filter(|link| !news.contains(link)));
-                facts.extend(plan.facts);
             }
-            Ok((rows, news, facts))
+            Ok((rows, news))
         });
-        let (rows, links, facts) = read.await?;
-        if request.dry_run || (links.is_empty() && facts.is_empty()) {
+        let (rows, links) = read.await?;
+        if request.dry_run || links.is_empty() {
             return Ok(JoinSourcesResponse { rows, waiting_users: None });
         }
-        let command = caller.import_command(Action::JoinSources { links, facts });
+        let command = caller.import_command(Action::JoinSources { links });
         let committed = self.unless_removed(self.commit_to_end(&command, None)).await?;
         self.node.wait_applied(committed.position.index).await?;
         Ok(JoinSourcesResponse { rows, waiting_users: committed.denial.map(waiting_users) })
@@ -74,7 +70,7 @@ impl Service {
             wire::check_count("rows", request.rows.len(), MACHINES_PER_ENTRY_MAX)?;
         }
         self.authorize_change(caller, Operation::EscrowMany).await?;
-        let mut rows = Vec::from_iter(request.rows.into_iter().filter_map(|row| foreseen_row(row).ok()));
+        let rows = Vec::from_iter(request.rows.into_iter().filter_map(|row| foreseen_row(row).ok()));
         let (command, node) = (caller.import_command(Action::ImportMachines(Vec::new())), self.node.clone());
         let counted = on_own_thread(move || {
             let view = node.view()?;
@@ -82,12 +78,7 @@ impl Service {
                 (ImportChanges::of(&view, command.request)?, view.position().unwrap_or_default());
             let log =
                 view.row::<ImportLog>(&command.request.row_key())?.filter(|log| log.undone_at.is_none());
-            let stated_users = StatedUsers::read(&view)?;
-            for ForeseenRow { machine, label, notes, .. } in &mut rows {
-                if !stated_users.count(&view, label, &machine.users, notes.overrules)? {
-                    machine.users.clear();
-                }
-            }
+
             let mut copy = Transaction::over(view);
             command.foresee(&mut copy, LogPosition { index: last.index + 1, ..last }, rows)?;
             let with_rows = ImportChanges::of(&copy, command.request)?;
@@ -103,24 +94,15 @@ impl Service {
 
 fn link(row: &proto::SourceRow) -> Result<SourceLink, Invalid> {
     let label = MachineLabel::read(MachineId::called(&row.machine)?, &row.domain, "", &row.serial);
-    let link = SourceLink {
-        source: row.source_id.parse()?,
-        label,
-        key: row.key_id.parse().ok(),
-        is_apart: row.is_apart,
-    };
+    let link = SourceLink { source: row.source_id.parse()?, label, key: row.key_id.parse().ok() };
     link.check().map(|()| link)
 }
 
 fn details(row: &proto::SourceRow) -> RowDetails {
     RowDetails {
-        shares_name: row.shares_name,
-        is_replaced: row.is_replaced,
+        has_users: !row.users.is_empty(),
         has_uncertain_id: row.has_uncertain_id,
         names_enroller: row.names_enroller,
-        overrules_enroller: row.overrules_enroller,
-        seen_at: row.seen_at_ms.map(Timestamp),
-        users: row.users.iter().filter_map(|user| user.parse().ok()).take(USERS_MAX).collect(),
     }
 }
 

@@ -10,7 +10,6 @@ use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::computers::names::resolve;
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::escrow::{Escrowed, SEALED_OVERHEAD_MAX_BYTES};
-use strongroom_domain::imports::StatedUsers;
 use strongroom_domain::imports::key_rows::{ESCROWS_PER_ENTRY_MAX, EscrowAnswer, ImportedKey};
 use strongroom_domain::keys::SEALED_PER_ENTRY_MAX_BYTES;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
@@ -53,8 +52,7 @@ pub(super) struct Batch {
     /// [`Batch::records`], sealed.
     sealed: Vec<ImportedKey>,
     sealed_bytes: usize,
-    /// Read when the first record names a user.
-    stated_users: Option<StatedUsers>,
+
     /// When the batch is committed at the latest.
     pub(super) due: Option<Instant>,
 }
@@ -104,18 +102,7 @@ impl Batch {
         }
         let label = MachineLabel::read(key.deposit.machine.clone(), &key.machine_domain, &name, &serial)
             .in_unit(&unit);
-        if key.deposit.user.is_some() {
-            let view = service.node.view()?;
-            let stated = self.stated_users.take().map_or_else(|| StatedUsers::read(&view), Ok)?;
-            if !self.stated_users.insert(stated).count(
-                &view,
-                &label,
-                key.deposit.user.as_slice(),
-                notes.overrules,
-            )? {
-                key.deposit.user = None;
-            }
-        }
+
         let record = BatchRecord { place, request, key, notes };
         if label.machine.is_stand_in() || label.machine.check_is_one().is_err() || label.is_blank() {
             return self.seal(record, keyring, service);

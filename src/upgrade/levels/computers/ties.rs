@@ -6,7 +6,6 @@
 use strongroom_domain::callers::reason::EndCause;
 use strongroom_domain::computers::access::{OBJECT_KEYS_MAX, ObjectKey};
 use strongroom_domain::computers::devices::TrustLevel;
-use strongroom_domain::computers::listings::{Link, Listing};
 use strongroom_domain::computers::{self, Access, key_of};
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::import_log::undos::lost_undo;
@@ -26,7 +25,7 @@ use uuid::Uuid;
 
 use super::Upgrade;
 use super::users::{self, HandOver, User};
-use crate::old::access::{Evidence, FORGOTTEN, KeyEvidence};
+use crate::old::access::{Evidence, FORGOTTEN, KeyEvidence, Listing};
 
 /// What is stored about one computer.
 pub(super) struct Records<'a> {
@@ -288,7 +287,7 @@ impl Records<'_> {
                 .iter()
                 .all(|usage| usage.waiting_ends.is_empty() && usage.lost_users.is_empty());
         // Old releases did not record whether Intune's user was only the person who had enrolled the device.
-        let is_of_table = computer.listings.is_empty()
+        let is_of_table = self.listings().next().is_none()
             && self.pasts.iter().all(|(id, past)| *id != key.id || past.devices.is_empty())
             && KeyPast::of(self.rows, key.id)?.joined.is_none();
         let is_in_place =
@@ -301,12 +300,13 @@ impl Records<'_> {
         }))
     }
 
+    fn listings(&self) -> impl Iterator<Item = &Listing> {
+        self.evidence.usage.iter().flat_map(|usage| &usage.listings).map(|listed| &listed.fact)
+    }
+
     /// The Entra device with which imports have named `user`, if there is only one.
     fn object_of(&self, user: &UserName) -> Option<Uuid> {
-        let hashes = Listing::new(Uuid::nil(), std::slice::from_ref(user), None, Link::Own).users;
-        let listings = self.computer.listings.iter().map(|listed| &listed.fact);
-        let mut theirs =
-            listings.filter(|listing| listing.tie >= Link::Own && listing.users.contains(&hashes[0]));
+        let mut theirs = self.listings().filter(|listing| listing.assigns(user));
         let device = theirs.next()?.device;
         theirs.all(|listing| listing.device == device).then_some(device)
     }

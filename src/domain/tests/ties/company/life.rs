@@ -430,7 +430,14 @@ impl Company {
                     Source::Objects if object == computer.keys[computer.keys.len() - 1].1 => {
                         row.made_at(made_at).object(object).user(user)
                     }
-                    Source::Objects => row.made_at(made_at).object(object),
+                    // The object of an earlier installation keeps its last user.
+                    Source::Objects => {
+                        let (last, _) = computer.keys.iter().rfind(|(_, own)| *own == object).unwrap();
+                        Row {
+                            users: Vec::from_iter(self.keys[last].owner),
+                            ..row.made_at(made_at).object(object)
+                        }
+                    }
                     Source::Table { has_dates: true } => row.made_at(made_at).user(user),
                     Source::Table { has_dates: false } => row.user(user),
                     Source::Lists => row.made_at(made_at),

@@ -5,6 +5,7 @@ use std::ops::Range;
 use serde_json::json;
 use strongroom_domain::cluster;
 use strongroom_domain::compliance::{self, requirements};
+use strongroom_domain::computers::keys::stored::KEYS_IN_ROW_MAX;
 use strongroom_domain::computers::reported::VolumeReport;
 use strongroom_domain::computers::{self, add_key, change_key, remove_key};
 use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
@@ -170,7 +171,8 @@ fn a_merge_reads_each_key_once_for_an_entry() {
         }
         let cost = rows_read(|| fleet.correct(Correction::Merge { machine: id("PC-2"), into: id("PC-1") }));
         assert!(fleet.all_keys().iter().all(|key| key.machine == id("PC-1")));
-        cost
+        // The first keys of each computer are read with its row.
+        cost + 2 * KEYS_IN_ROW_MAX as u64
     });
 }
 

@@ -10,7 +10,7 @@ mod undone;
 use strongroom_domain::computers;
 use strongroom_domain::computers::names::labels::MachineLabel;
 use strongroom_domain::corrections::Correction;
-use strongroom_domain::imports::sources::{RowDetails, SourceLink};
+use strongroom_domain::imports::sources::SourceLink;
 use strongroom_domain::salvage::LostChange;
 use strongroom_domain::salvage::keys::{missing, salvaged};
 use strongroom_domain::state::memory::Memory;
@@ -219,11 +219,8 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
         }
         List(name, owner) => fleet.import_users(name, &[owner]),
         Device(source, name, owner) => {
-            let link = SourceLink { source: id(source), label: label(name, ""), key: None, is_apart: false };
-            fleet.import_device(
-                link,
-                &RowDetails { users: Vec::from_iter(owner.map(user)), ..RowDetails::default() },
-            );
+            let link = SourceLink { source: id(source), label: label(name, ""), key: None };
+            fleet.import_device(link, owner);
         }
         LoneKey(source, key) => drop(fleet.import_key(source, source, key)),
         OwnedKey(source, key, owner) => drop(fleet.import_owned_key(source, source, key, Some(owner))),

@@ -6,7 +6,7 @@ use strongroom_domain::callers::reason::EndCause;
 use strongroom_domain::cluster::members::{AdmitNode, RemoveNode};
 use strongroom_domain::compliance::exemptions::{DecideExemption, RequestExemption};
 use strongroom_domain::computers::exemption::ExemptionRuling;
-use strongroom_domain::computers::listings::{DeviceFact, Link, Listing};
+
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::imports::sources::SourceLink;
 use strongroom_domain::people::accounts::{AccountStatus, ImportedAccount};
@@ -243,16 +243,11 @@ impl Search {
             (
                 &importer,
                 Action::JoinSources {
-                    links: Vec::from([false, true].map(|is_apart| SourceLink {
+                    links: vec![SourceLink {
                         source: source.clone(),
                         label: label.clone(),
                         key: Some(key_id),
-                        is_apart,
-                    })),
-                    facts: vec![DeviceFact(
-                        label.machine.clone(),
-                        Listing::new(Uuid::max(), &[], None, Link::Own),
-                    )],
+                    }],
                 },
             ),
             (&importer, people),

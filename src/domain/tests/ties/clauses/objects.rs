@@ -1,0 +1,62 @@
+//! Several objects of a source under one computer's name. Every test imports its rows in both orders, as one file and as
+//! several, and then once more.
+
+use super::*;
+
+/// The keys of Ada and of Ben after the import of `rows`.
+#[track_caller]
+fn assert_ties(rows: impl Fn(&Cluster) -> Vec<Row>, expected: [&[u128]; 2]) {
+    for (is_reversed, is_one_file) in [(false, true), (true, true), (false, false), (true, false)] {
+        let mut cluster = Cluster::new();
+        let mut rows = rows(&cluster);
+        if is_reversed {
+            rows.reverse();
+        }
+        for night in 0..2 {
+            for file in rows.chunks(if is_one_file { rows.len() } else { 1 }) {
+                cluster.import(file.to_vec());
+            }
+            let ties = [ADA, BEN].map(|person| cluster.keys_of(person));
+            assert_eq!(ties, expected, "night {night}, reversed: {is_reversed}, one file: {is_one_file}");
+        }
+    }
+}
+
+fn key(cluster: &Cluster, key: u128, days_old: u64) -> Row {
+    Row::key(PC, key).made_at(cluster.days_ago(days_old))
+}
+
+#[test]
+fn only_the_object_with_the_newest_key_ties() {
+    assert_ties(
+        |at| vec![key(at, 1, 90).object(7).user(ADA), key(at, 2, 9).object(8).user(BEN)],
+        [&[], &[2]],
+    );
+    assert_ties(
+        |at| vec![key(at, 1, 90).object(7).user(BEN), key(at, 2, 9).object(8).user(BEN)],
+        [&[], &[2]],
+    );
+}
+
+/// The computer has joined the directory again, without being wiped.
+#[test]
+fn a_key_of_two_objects_ties_only_a_user_whom_both_name() {
+    assert_ties(|at| vec![key(at, 1, 9).object(7).user(ADA), key(at, 1, 9).object(8).user(BEN)], [&[], &[]]);
+    assert_ties(|at| vec![key(at, 1, 9).object(7).user(BEN), key(at, 1, 9).object(8).user(BEN)], [&[], &[1]]);
+}
+
+#[test]
+fn an_object_without_keys_may_be_the_disk_of_another() {
+    assert_ties(|at| vec![key(at, 1, 9).object(7).user(ADA), Row::list(PC, &[BEN]).object(8)], [&[], &[]]);
+    assert_ties(|at| vec![key(at, 1, 9).object(7).user(BEN), Row::list(PC, &[BEN]).object(8)], [&[], &[1]]);
+}
+
+#[test]
+fn the_next_owner_is_tied_once_the_key_of_the_new_object_arrives() {
+    let mut cluster = Cluster::new();
+    let old = key(&cluster, 1, 90).object(7).user(ADA);
+    cluster.import([old.clone()]);
+    cluster.import([old.clone(), Row::list(PC, &[BEN]).object(8)]);
+    cluster.import([old, key(&cluster, 2, 0).object(8).user(BEN)]);
+    assert_eq!([ADA, BEN].map(|person| cluster.keys_of(person)), [vec![], vec![2]]);
+}
