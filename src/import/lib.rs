@@ -40,12 +40,13 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use strongroom_values::deposit::{ImportedDeposit, Label};
-use strongroom_values::ids::{Invalid, MachineId, VolumeId};
+use strongroom_values::ids::{Invalid, MachineId, Timestamp, VolumeId};
 use strongroom_values::inventory::ImportedMachine;
 use strongroom_values::secrets::SecretKind;
 
 use self::contested::Contested;
 use self::retired::RetiredMachines;
+
 pub use columns::ColumnMapping;
 pub use csv::CsvRows;
 pub use json::{JsonRows, ObjectReader};
@@ -190,6 +191,11 @@ trait FormatRows: Iterator<Item = Result<ImportRow, ImportError>> {
         &[]
     }
 
+    /// When the device of the last record was enrolled, if the source says so.
+    fn enrolled_at(&self, _device: &str) -> Option<Timestamp> {
+        None
+    }
+
     /// How far the id of this device and its user can be trusted.
     fn device_notes(&self, _device: &str) -> DeviceNotes {
         DeviceNotes::default()
@@ -209,10 +215,10 @@ pub struct DeviceNotes {
 pub struct SourceId {
     /// The id in the source.
     pub id: MachineId,
-
     /// What the source says about the device.
     pub notes: DeviceNotes,
-
+    /// When the device was enrolled.
+    pub enrolled_at: Option<Timestamp>,
     /// What the row calls its machine, if the cluster has found another by this id.
     pub followed_from: Option<MachineId>,
     /// The cluster knew the device with this row's machine and key before the row was stored.
@@ -264,6 +270,7 @@ impl ImportRows {
         self.source = row.device.parse().ok().filter(MachineId::is_source_id).map(|id| SourceId {
             id,
             notes: self.rows.device_notes(&row.device),
+            enrolled_at: self.rows.enrolled_at(&row.device),
             followed_from: None,
             is_complete: false,
         });

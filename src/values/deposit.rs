@@ -77,6 +77,9 @@ pub struct RowNotes {
     /// The row's user may merely have enrolled the computer, so they become a proposal and get no key.
     #[serde(default)]
     pub only_proposes: bool,
+    /// When the source has created its record with that ID, if it says so.
+    #[serde(default)]
+    pub object_since: Option<Timestamp>,
 }
 
 /// Whether a key under another machine means that its computer was renamed. That holds only if the source no longer has

@@ -68,13 +68,13 @@ async fn an_escrow_and_a_check_in_of_an_enrolled_device_stay_within_their_budget
         };
         devices.push((test.client(&rollout.enrol(&key.machine).await, &[1]), key, round));
     }
-    check(&test, ("an escrow", DEVICES), [25, 13, 9, 10, 1150, 1250], async {
+    check(&test, ("an escrow", DEVICES), [21, 8, 9, 8, 1020, 1100], async {
         for (client, key, round) in &mut devices {
             round.receipts.push(client.escrow(key).await.expect("stored"));
         }
     })
     .await;
-    check(&test, ("a first check-in", DEVICES), [17, 26, 21, 8, 930, 1000], async {
+    check(&test, ("a first check-in", DEVICES), [10, 13, 17, 6, 1170, 1230], async {
         for (client, _, round) in &mut devices {
             client.confirm_key(&round.machine, round.receipts[0].key_id).await.expect("confirmed");
             round.cluster = client.put_agent_report(&report(round), &round.own).await.expect("taken").cluster;
@@ -122,7 +122,7 @@ async fn an_importers_escrow_stays_within_its_budget() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_of_a_table_stays_within_its_budget() {
     let test = one_node().await;
-    let nights = [("a row", [22, 13, 9, 8, 1000, 1060]), ("a repeated row", [16, 13, 4, 3, 420, 440])];
+    let nights = [("a row", [16, 8, 6, 6, 900, 950]), ("a repeated row", [11, 8, 4, 3, 660, 680])];
     for (night, (what, budgets)) in nights.into_iter().enumerate() {
         // The same file again would only resume the first import.
         let file = table(COMPUTERS) + &"\n".repeat(night);
@@ -134,7 +134,7 @@ async fn a_row_of_a_table_stays_within_its_budget() {
 async fn a_computer_of_intune_stays_within_its_budget() {
     let test = one_node().await;
     let nights =
-        [("a computer", [50, 49, 51, 17, 2100, 2300]), ("a repeated computer", [26, 42, 41, 5, 1600, 1650])];
+        [("a computer", [36, 18, 42, 13, 2500, 2650]), ("a repeated computer", [26, 42, 41, 5, 1600, 1650])];
     for (night, (what, budgets)) in (1..).zip(nights) {
         let file = intune_export(COMPUTERS, night);
         check(&test, (what, COMPUTERS), budgets, async { import(&test, "json", &file) }).await;

@@ -117,7 +117,6 @@ impl ImportRun {
             // The row does not go to the machine that it names, so it neither makes nor confirms a rename.
             written.notes.rename = Renaming::Never;
         }
-
         let Ok(machine) = answer.machine.parse::<MachineId>() else { return };
         let name = std::mem::replace(&mut label.machine, machine.clone());
         let has_only_id = name.has_host_of(&source.id);
@@ -171,7 +170,6 @@ fn source_row((label, (record, written)): &(RecordLabel, (impl Record, Label))) 
         domain: record.domain().to_owned(),
         serial: written.serial.clone(),
         key_id: label.key_id.map(|id| id.to_string()).unwrap_or_default(),
-
         has_uncertain_id: source.notes.has_uncertain_id,
         names_enroller: source.notes.names_enroller && !written.notes.overrules,
         users: record.users().iter().map(UserName::to_string).collect(),

@@ -1,6 +1,7 @@
 //! `strongroom import`: keys and machines from files of other systems, the proof that they have arrived, and the way
 //! back.
 
+mod ambiguity;
 mod changes;
 mod counts;
 mod held;

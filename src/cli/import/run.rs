@@ -208,12 +208,14 @@ impl ImportRun {
                     .id
                     .guid()
                     .unwrap_or_else(|| RequestId::derived(&[lower(source.id.as_str()).as_bytes()]).0);
+                (written.notes.object, written.notes.object_since) = (Some(object), source.enrolled_at);
                 // Whoever enrolled a device may be a technician, so they are at most a proposal for its user.
-                written.notes.object = (!source.notes.names_enroller
-                    || matches!(record, ImportRecord::Key(_)))
-                .then_some(object);
-                if let ImportRecord::Key(key) = &mut record {
-                    key.deposit.user.take_if(|_| source.notes.names_enroller);
+                match &mut record {
+                    ImportRecord::Key(key) => {
+                        key.deposit.user.take_if(|_| source.notes.names_enroller);
+                        written.notes.object_since = source.enrolled_at.or(key.made_at);
+                    }
+                    _ => written.notes.only_proposes |= source.notes.names_enroller,
                 }
             }
             let mut take = |item| {

@@ -19,9 +19,9 @@ use tonic::Code;
 use super::changes::DatedKey;
 use super::held::{HELD_MAX_KIB, HELD_OF_DIRECTORY_MAX_KIB, HeldRecords};
 use super::join::DeviceLinks;
-use super::known;
 use super::run::{ImportItem, ImportRun, Purpose};
 use super::state::RecordLabel;
+use super::{ambiguity, known};
 use crate::Failure;
 
 /// Most keys that wait for the end of the file because their computers may have been renamed.
@@ -109,7 +109,15 @@ impl ImportRun {
             self.send_keys(client, keys).await?;
             let is_last = !held.is_full();
             let (keys, machines) = held.into_rounds();
-
+            let is_untouched = keys.is_empty() && self.state().last_answered == 0;
+            if is_untouched
+                && is_last
+                && self.purpose != Purpose::Verify
+                && let Err(failure) = ambiguity::check(client, machines.iter().flatten()).await
+            {
+                self.state().ended.get_or_insert(failure);
+                return Ok(());
+            }
             for round in keys {
                 self.send_keys(client, stream::iter(round)).await?;
             }
@@ -177,7 +185,7 @@ impl ImportRun {
             ((label, again), key)
         });
         let answered = |tag: KeyTag, answer, other_machine: Option<String>| {
-            // The key of a replaced device is expected under that device's name.
+            // A key that has followed its device's ID is expected under the name in its row, too.
             let is_own_name =
                 |other: &String| tag.0.name().is_some_and(|name| name.as_str().eq_ignore_ascii_case(other));
             let remark = other_machine.filter(|other| !is_own_name(other)).map(|other| {

@@ -7,11 +7,11 @@ use strongroom_values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp};
 use strongroom_values::words::TpmState;
 use uuid::Uuid;
 
+use super::ListedObject;
 use super::devices::installations::{Installation, LockedKey, host_of};
 use super::devices::system_volume::SystemVolume;
 use super::devices::{KnownDevice, Sender};
 use super::life::MachineLife;
-
 use super::need::{FormerUser, WaitingTime};
 use crate::ties::assignments::{Assignment, Assignments, Imports};
 
@@ -48,6 +48,9 @@ pub struct Access {
     /// For each imported key, the ID that its source has for the computer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub object_keys: Vec<ObjectKey>,
+    /// The IDs under which sources have listed the computer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub objects: Vec<ListedObject>,
     /// Keys that have left the computer without a rotation, for example with a replaced disk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub closed_keys: Vec<KeyId>,
@@ -138,6 +141,7 @@ impl Access {
             reporter: None,
             system_volume: None,
             object_keys: Vec::new(),
+            objects: Vec::new(),
             closed_keys: Vec::new(),
             names: Vec::new(),
             claimed_names: Vec::new(),

@@ -97,7 +97,6 @@ impl AccessEdit {
     pub fn reported(
         &mut self,
         context: &mut Context<'_>,
-
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
         self.note_drives_and_users(context, (report, at))?;
@@ -112,7 +111,6 @@ impl AccessEdit {
     pub fn note_late_report(
         &mut self,
         context: &mut Context<'_>,
-
         report: &MachineReport,
     ) -> Result<(), StateError> {
         if self.is_repeated || self.is_fresh_report(context, report) {
@@ -126,7 +124,6 @@ impl AccessEdit {
     pub fn note_drives_and_users(
         &mut self,
         context: &mut Context<'_>,
-
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
         self.history = self.access.note_drives(context.state, self.device, (report, at), context.at)?;

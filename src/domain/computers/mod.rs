@@ -51,6 +51,7 @@ pub use self::lookup::{
 };
 pub(crate) use self::lookup::{access_of, reported_volumes, source_ids_of, stated_ids_of};
 pub use self::row::{Computer, change};
+pub use self::users::ListedObject;
 use crate::state::rows::{joined, row, terminated};
 
 /// Most users that come with a salvaged key.

@@ -120,7 +120,6 @@ pub(super) fn retire_derived_ids(
 /// Updates the computer of `key` from an escrow: its last contact, and its user.
 fn note_machine(
     context: &mut Context<'_>,
-
     key: &KeyRecord,
     (offer, has_new_key): (&Offer<'_>, bool),
     mut edit: AccessEdit,

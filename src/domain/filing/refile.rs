@@ -174,7 +174,6 @@ fn change_id(context: &mut Context<'_>, old: &KeyRecord, key_id: KeyId) -> Resul
         past.put(context.state, &key_id.row_key());
         KeyPast::delete(context.state, &old.id.row_key());
     }
-
     let (from, mut to) = (KeySources::read(context.state, old.id)?, KeySources::read(context.state, key_id)?);
     (to.claims, to.withdrawal) = (from.claims, from.withdrawal);
     to.rivals.retain(|rival| *rival != old.id);

@@ -52,7 +52,6 @@ pub(crate) fn note(
     let mut edit = AccessEdit::of(context, id)?;
     let may_name = is_new || may_describe(context, &mut edit.access, imported)?;
     let has_new_details = may_name && describe(context, id, imported)?;
-
     let before = (edit.access.people(), edit.access.life.clone());
     evidence::apply_row(context, &mut edit, (&imported.users, notes), key)?;
     if may_name {

@@ -275,6 +275,7 @@ fn undo_machine(context: &mut Context<'_>, import: RequestId, id: &MachineId) ->
     }
     edit.access.imports.undo(import);
     edit.access.object_keys.retain(|pair| pair.import != import);
+    edit.access.objects.retain(|object| object.import != import);
     let after = users(&edit);
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
         context.audit(TieEvent::UsersRestored { machine: id.clone(), users: after, import });

@@ -25,6 +25,8 @@ impl Access {
         self.former_ids.drain(..self.former_ids.len().saturating_sub(FORMER_IDS_MAX));
         other.imports.0.into_iter().for_each(|import| self.imports.add(import));
         self.object_keys.extend(other.object_keys);
+        other.objects.retain(|theirs| self.objects.iter().all(|own| own.id != theirs.id));
+        self.objects.extend(other.objects);
         other.confirmed.into_iter().for_each(|key| remember_key(&mut self.confirmed, key));
         self.shared.extend(other.shared);
         self.assignments.extend(other.assignments.0);
@@ -57,7 +59,6 @@ impl Access {
         self.listed_serial = self.listed_serial.take().or(other.listed_serial.take());
         self.unit_import = self.unit_import.or(other.unit_import);
         self.source_imports.extend(take(&mut other.source_imports));
-
         if let Some((time, patterns)) = other.imported_needs.take() {
             let needs = self.imported_needs.get_or_insert((time, Vec::new()));
             needs.0 = needs.0.with(time);

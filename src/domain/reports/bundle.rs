@@ -23,7 +23,6 @@ pub struct Bundle {
     pub machine: Computer,
     /// The last contact.
     pub contact: Option<LastContact>,
-
     /// The exemption, if one was ever requested.
     pub exemption: Option<Exemption>,
     /// The keys in the order of their ids, [without their secrets](remove_secret).
@@ -31,7 +30,6 @@ pub struct Bundle {
     /// The changes of state, oldest first. For a report on the past, those
     /// [around](crate::computers::reported::history::around) that time are enough.
     pub changes: Vec<ComplianceChange>,
-
     /// Its former facts. A report on the present does not need them.
     pub past: MachinePast,
 }

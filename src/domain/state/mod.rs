@@ -286,7 +286,6 @@ impl Table {
     fn dependent(self) -> Option<Self> {
         match self {
             Self::Device => Some(Self::Namesakes),
-
             Self::Person => Some(Self::Disabled),
             _ => None,
         }

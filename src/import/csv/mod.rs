@@ -19,7 +19,7 @@ mod tests;
 use std::collections::VecDeque;
 use std::io::Read;
 
-use strongroom_values::ids::Invalid;
+use strongroom_values::ids::{Invalid, Timestamp};
 use strongroom_values::secrets::check_is_none;
 
 pub(super) use self::records::RecordReader;
@@ -247,5 +247,9 @@ impl<R: Read> FormatRows for CsvRows<R> {
 
     fn advice(&self) -> &[String] {
         &self.table.header.advice
+    }
+
+    fn enrolled_at(&self, device: &str) -> Option<Timestamp> {
+        if device.is_empty() { None } else { self.table.enrolled_at(self.habits) }
     }
 }

@@ -29,7 +29,7 @@ mod vendors;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io::Read;
 
-use strongroom_values::ids::{Invalid, MachineId};
+use strongroom_values::ids::{Invalid, MachineId, Timestamp};
 
 use self::gaps::{Gaps, error_reply};
 use self::headers::HeaderCache;
@@ -357,6 +357,10 @@ impl<R: Read> FormatRows for JsonRows<R> {
 
     fn mapping(&self) -> Vec<String> {
         self.shapes.values().map(|shape| shape.mapping()).chain(self.headers.mapping()).collect()
+    }
+
+    fn enrolled_at(&self, device: &str) -> Option<Timestamp> {
+        self.machines.machine(device).ok()??.enrolled_at
     }
 
     fn device_notes(&self, device: &str) -> DeviceNotes {

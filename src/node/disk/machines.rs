@@ -52,9 +52,7 @@ pub struct MachineSink {
     machines: SpoolWriter,
     former_facts: SpoolWriter,
     contacts: SpoolWriter,
-
     exemptions: SpoolWriter,
-
     changes: ChangeFilter,
     keys: SpoolWriter,
 }
@@ -77,9 +75,7 @@ impl RowSink for MachineSink {
                 self.machines.write(key, &record::encode(&computer))?;
             }
             Table::LastContact => self.contacts.write(key, value)?,
-
             Table::Exemption => self.exemptions.write(key, value)?,
-
             Table::ComplianceChange => self.changes.take(key, value)?,
             Table::KeyApart => {
                 let mut apart: KeyApart = decoded(table, value)?;
@@ -104,9 +100,7 @@ impl MachineSink {
             machines: spool.file()?,
             former_facts: spool.file()?,
             contacts: spool.file()?,
-
             exemptions: spool.file()?,
-
             changes: ChangeFilter { as_of, most: AROUND_MAX, last: None, count: None, taken: spool.file()? },
             keys: spool.file()?,
         })
@@ -138,9 +132,7 @@ impl MachineSink {
         Ok(Bundles {
             machines: self.machines.finish()?.reader(),
             contacts: peekable(self.contacts)?,
-
             exemptions: peekable(self.exemptions)?,
-
             former_facts: peekable(self.former_facts)?,
             changes: peekable(self.changes.finish()?)?,
             keys: peekable(self.keys)?,
@@ -205,9 +197,7 @@ impl ChangeFilter {
 pub struct Bundles {
     machines: SpoolReader,
     contacts: Peekable<SpoolReader>,
-
     exemptions: Peekable<SpoolReader>,
-
     former_facts: Peekable<SpoolReader>,
     changes: Peekable<SpoolReader>,
     keys: Peekable<SpoolReader>,
@@ -219,9 +209,7 @@ impl Bundles {
         let prefix = [id, &[0]].concat();
         let is_of_machine = |key: &[u8]| key.starts_with(&prefix);
         let contact = one(&mut self.contacts, Table::LastContact, id)?;
-
         let exemption = one(&mut self.exemptions, Table::Exemption, id)?;
-
         let mut keys = Vec::new();
         while let Some(value) = taken(&mut self.keys, &prefix, is_of_machine)? {
             keys.push(decoded::<KeyApart>(Table::KeyApart, &value)?.stored);

@@ -35,7 +35,6 @@ impl Service {
         wire::check_count("machines", messages.len(), MACHINES_PER_ENTRY_MAX)?;
         let (mut machines, mut labels) = (Vec::new(), Vec::new());
         let (mut refusals, mut notes) = (Vec::new(), Vec::new());
-
         for message in messages {
             let (serial, unit) = (message.serial.clone(), message.unit.clone());
             refusals.push(match self.read_machine(message) {
@@ -43,7 +42,6 @@ impl Service {
                     let label =
                         MachineLabel::read(machine.machine.clone(), &machine.description.domain, "", &serial)
                             .in_unit(&unit);
-
                     labels.extend(Some((machines.len(), label)).filter(|(_, label)| !label.is_blank()));
                     machines.push(machine);
                     notes.push(noted);

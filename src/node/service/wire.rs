@@ -61,8 +61,17 @@ pub fn deposit(message: proto::EscrowRequest) -> Result<(RequestId, ImportedDepo
 
 /// What an import says beside a key or a machine.
 pub(super) fn row_notes(notes: Option<proto::ImportNotes>) -> Result<RowNotes, Invalid> {
-    let proto::ImportNotes { overrules, disclosed, invalid, retired, may_rename, at_end, object, ties_users } =
-        notes.unwrap_or_default();
+    let proto::ImportNotes {
+        overrules,
+        disclosed,
+        invalid,
+        retired,
+        may_rename,
+        at_end,
+        object,
+        ties_users,
+        object_since_ms,
+    } = notes.unwrap_or_default();
     let rename = match (may_rename, at_end) {
         (false, _) => Renaming::Never,
         (true, false) => Renaming::Later,
@@ -77,9 +86,9 @@ pub(super) fn row_notes(notes: Option<proto::ImportNotes>) -> Result<RowNotes, I
         is_invalid: invalid,
         is_retired: retired,
         rename,
-        // An object's next key would be tied to the user who waits for it.
-        object: object.filter(|_| ties_users),
+        object,
         only_proposes: !ties_users,
+        object_since: object_since_ms.map(Timestamp),
     })
 }
 

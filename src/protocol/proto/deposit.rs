@@ -33,6 +33,7 @@ impl From<RowNotes> for ImportNotes {
             rename,
             object,
             only_proposes,
+            object_since,
         } = notes;
         Self {
             overrules,
@@ -43,6 +44,7 @@ impl From<RowNotes> for ImportNotes {
             at_end: rename == Renaming::Now,
             object: object.map(|object| object.to_string()).unwrap_or_default(),
             ties_users: !only_proposes,
+            object_since_ms: object_since.map(|at| at.0),
         }
     }
 }

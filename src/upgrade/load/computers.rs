@@ -4,8 +4,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::computers::devices::agent_record::AgentRecord;
 use strongroom_domain::computers::keys::stored::KeyApart;
+use strongroom_domain::computers::reported::ComplianceRecord;
 use strongroom_domain::computers::{Access, Computer};
-use strongroom_domain::keys::{KeyIndex, KeyRecord, StoredKey};
+use strongroom_domain::keys::{KeyHistory, KeyIndex, KeyRecord, StoredKey};
 use strongroom_domain::state::keyed::{Keyed, KeyedRow};
 use strongroom_domain::state::{StateError, Table, record};
 use strongroom_rows::Tables;
@@ -50,11 +51,12 @@ struct Namesake {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Origin {
+struct Origin {
     made_at: Timestamp,
 }
 
-/// Loads a computer without its keys, which [`load_key`] stores apart.
+/// Loads a computer without its keys, which [`load_key`] stores apart. A damaged description, report or agent record costs no
+/// more than itself, and is reported by [`check_part`].
 pub(super) fn load_computer(old: &dyn Tables, row: &mut OldRow<'_>) -> Result<(), StateError> {
     let (machine, key): (Machine, _) = (decode(row.table, "MachineRecord", row.value)?, row.key);
     let hosted = |table: u8| -> Result<_, StateError> {
@@ -64,9 +66,9 @@ pub(super) fn load_computer(old: &dyn Tables, row: &mut OldRow<'_>) -> Result<()
     let mut computer = Computer {
         keys_apart: old.range(7, &[key, &[0]].concat(), None, usize::MAX)?.len(),
         rotation_owed_since: machine.rotation_owed_since,
-        inventory: part(old, 28, key)?.map(|row: Inventory| row.description),
-        report: part(old, 21, key)?,
-        agent: hosted(150)?.as_ref().map(edit::read::<AgentRecord>).transpose().map_err(unreadable(HOST))?,
+        inventory: part(old, 28, key).ok().flatten().map(|row: Inventory| row.description),
+        report: part(old, 21, key).ok().flatten(),
+        agent: hosted(150).ok().flatten().and_then(|agent| edit::read(&agent).ok()),
         ..Computer::first_heard_of(machine.id.clone(), machine.first_seen)
     };
     if let Some(value) = old.get(38, key)? {
@@ -85,7 +87,7 @@ pub(super) fn load_computer(old: &dyn Tables, row: &mut OldRow<'_>) -> Result<()
     Ok(())
 }
 
-/// Loads a key, whichever other rows are damaged. The loader reports those when it comes to their tables.
+/// Loads a key, whichever other rows are damaged. [`check_part`] reports those.
 pub(super) fn load_key(old: &dyn Tables, row: &mut OldRow<'_>) -> Result<(), StateError> {
     let key: KeyRecord = decode(row.table, "KeyRecord", row.value)?;
     let listed = old.get(7, &[key.machine.as_str().as_bytes(), &[0], row.key].concat());
@@ -95,6 +97,21 @@ pub(super) fn load_key(old: &dyn Tables, row: &mut OldRow<'_>) -> Result<(), Sta
     let made_at = part(old, 32, row.key).ok().flatten().map(|origin: Origin| origin.made_at);
     row.add(&KeyApart { stored: StoredKey { key, history, made_at }, is_archived });
     Ok(())
+}
+
+/// Fails if a row that is loaded with its computer or its key is damaged.
+pub(super) fn check_part(&OldRow { table, value, .. }: &OldRow<'_>) -> Result<(), StateError> {
+    let name = || old::type_of(table).map_err(unreadable(table));
+    match table {
+        18 => decode::<KeyHistory>(table, name()?, value).map(drop),
+        21 => decode::<ComplianceRecord>(table, name()?, value).map(drop),
+        28 => decode::<Inventory>(table, name()?, value).map(drop),
+        32 => decode::<Origin>(table, name()?, value).map(drop),
+        _ => hosted(value)
+            .and_then(|(_, agent)| edit::read::<AgentRecord>(&agent))
+            .map(drop)
+            .map_err(unreadable(HOST)),
+    }
 }
 
 fn part<T: DeserializeOwned>(old: &dyn Tables, table: u8, key: &[u8]) -> Result<Option<T>, StateError> {

@@ -29,9 +29,9 @@ use strongroom_domain::enrolment::certificates::UsedCertificates;
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::import_log::limit::UserChanges;
 use strongroom_domain::import_log::totals::ImportChanges;
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::keys::past::KeyPast;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::keys::{KeyHistory, KeyringRecord};
 use strongroom_domain::notify::ReceiverRecord;
 use strongroom_domain::people::Person;
 use strongroom_domain::people::invitations::{
@@ -192,9 +192,8 @@ pub(crate) fn load_row(
         (5, _) => computers::load_computer(old, &mut row),
         (6, _) => computers::load_key(old, &mut row),
         // The further fields of the first four, and the parts of computers and of keys, which are loaded with those.
-        (HOST, [AUDIT | 10 | 13 | 16 | 38 | 150, ..]) | (7 | 8 | 21 | 28 | 31 | 38, _) => Ok(()),
-        (18, _) => decode::<KeyHistory>(table, "KeyHistory", value).map(drop),
-        (32, _) => decode::<computers::Origin>(table, "KeyOrigin", value).map(drop),
+        (HOST, [AUDIT | 10 | 13 | 16 | 38, ..]) | (7 | 8 | 31 | 38, _) => Ok(()),
+        (HOST, [150, ..]) | (18 | 21 | 28 | 32, _) => computers::check_part(&row),
         (HOST, [6, ..]) => row.edited(|row, key, mut past| {
             if let Some(evidence) = KeyEvidence::take(&mut past)? {
                 row.add(&Keyed { key: KeyEvidence::row_key(key), row: evidence });
@@ -208,7 +207,6 @@ pub(crate) fn load_row(
         (HOST, [141, ..]) => row.same::<Keyed<HandedOver>>(),
         (HOST, [142, ..]) => row.same::<Keyed<LastEnding>>(),
         (HOST, [143, ..]) => row.same::<Keyed<LastErasure>>(),
-
         (HOST, [160, ..]) => row.same::<Keyed<Control>>(),
         (HOST, [161, ..]) => row.same::<Keyed<UserChanges>>(),
         (HOST, [162, ..]) => row.same::<Keyed<Request>>(),
@@ -227,32 +225,26 @@ pub(crate) fn load_row(
         (2, _) => row.same::<Heads>(),
         (3, _) => row.same::<KeyringRecord>(),
         (4, _) => row.same::<NodeRecord>(),
-
         (11, _) => row.same::<RequestSlot>(),
         (12, _) => row.same::<DepartedNode>(),
         (POLICY, _) => row.same::<PolicyRecord>(),
         (15, _) => row.same::<RevealTally>(),
         (17, _) => row.same::<ReconciledEntry>(),
-
         (19, _) => row.same::<DenialTally>(),
         (20, _) => row.same::<ResealRecord>(),
-
         (22, _) => row.same::<ComplianceChange>(),
         (23, _) => row.same::<Exemption>(),
         (24, _) => row.same::<CompliancePolicyRecord>(),
         (25, _) => row.same::<UsedApproval>(),
         (26, _) => row.same::<LastContact>(),
         (27, _) => row.same::<HistoryIndex>(),
-
         (29, _) => row.same::<ExemptionTally>(),
         (30, _) => row.same::<MachineName>(),
-
         (HOST, []) => row.same::<ReviewRecord>(),
         (34, _) => row.same::<SessionGeneration>(),
         (35, _) => row.same::<EnrolmentKeyRecord>(),
         (36, _) => row.same::<DeviceRecord>(),
         (37, _) => row.same::<BackupRecord>(),
-
         (39, _) => row.same::<Person>(),
         (40, _) => row.same::<PersonIndex>(),
         (41, _) => row.same::<AuditExpiry>(),

@@ -264,7 +264,6 @@ fn without_evidence(mut usage: Value) -> Value {
     for installation in items(row, "installations") {
         remove(installation, &["counts_days", "settled_at", "accounts"]);
     }
-
     usage
 }
 

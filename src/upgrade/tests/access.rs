@@ -86,11 +86,11 @@ fn rows_keep_decoding() {
         reporter: Some((Some(DEVICE), Timestamp(6))),
         system_volume: Some(SystemVolume { volume: escrow().volume, keys: vec![key_id()], is_checked: true }),
         object_keys: Vec::new(),
+        objects: Vec::new(),
         closed_keys: vec![key_id()],
         names: vec!["Desk".to_owned()],
         claimed_names: vec!["Other".to_owned()],
         serial: MachineId::of_serial("S1"),
-
         former_ids: vec![machine()],
         imports: Imports(vec![run]),
         confirmed: vec![key_id()],

@@ -62,6 +62,7 @@ fn commands_keep_decoding() {
         rename,
         object: None,
         only_proposes: false,
+        object_since: None,
     };
     let imported =
         ImportedKey { request: IMPORT, escrow: escrow(), domain: "CORP".to_owned(), made_at: None };

@@ -3,10 +3,11 @@
 use strongroom_domain::computers::{archived_keys_of, key_of, recent_keys_of};
 use strongroom_domain::keys::StoredKey;
 use strongroom_domain::state::keyed::KeyedRow as _;
+use strongroom_rows::TablesMut as _;
 
 use super::levels::RawRows;
 use super::*;
-use crate::load::ListedUsers;
+use crate::load::{ListedUsers, load_row};
 
 #[test]
 fn rows_of_every_table_keep_decoding() {
@@ -58,7 +59,6 @@ fn rows_of_every_table_keep_decoding() {
     rows.check("row approval", &approval);
     let used = UsedApproval { approval: RequestId(Uuid::from_u128(0x12)), audit_sequence: 13 };
     rows.check("row used-approval", &used);
-
     let name = MachineName { host: "pc-0001".to_owned(), is_told: true, machine: approval.machine.clone() };
     rows.check("row machine-name", &name);
     rows.check("row session-generation", &SessionGeneration { person: "d01".to_owned(), current: 7 });
@@ -129,6 +129,18 @@ fn the_rows_of_a_computer_and_of_its_key_are_joined() {
     let rows = old.with(31, &name, "row older-key").loaded();
     assert_eq!(archived_keys_of(&rows, &machine, 9).unwrap(), std::slice::from_ref(&key));
     assert_eq!((key_of(&rows, key_id).unwrap(), rows.all::<Computer>()[0].key_count()), (key, 0));
+}
+
+#[test]
+fn a_damaged_part_is_reported_and_costs_neither_its_computer_nor_its_key() {
+    for table in [18, 21, 28, 32] {
+        let mut old = RawRows::default().with(5, &[1], "row machine").with(6, &[1], "row key");
+        old.set(table, &[1], &|bytes| bytes.push(1));
+        let load = |table, value: &[u8]| load_row(&old, table, &[1], value, &mut |_, _, _| {});
+        assert!(load(table, &[1]).is_err(), "{table}");
+        load(5, &stored("row machine").unwrap()).unwrap();
+        load(6, &stored("row key").unwrap()).unwrap();
+    }
 }
 
 #[test]

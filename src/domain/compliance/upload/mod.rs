@@ -358,7 +358,6 @@ pub(crate) fn delete(context: &mut Context<'_>, id: &MachineId) -> Result<(), St
         context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, change.moment()));
     }
     context.state.delete::<HistoryIndex>(&id.row_key());
-
     context.state.delete::<LastContact>(&id.row_key());
     past::delete(context.state, id)
 }

@@ -26,7 +26,6 @@ impl Access {
     pub(crate) fn check_volume(
         &mut self,
         rows: &dyn Rows,
-
         (report, at): (&MachineReport, Timestamp),
         now: Timestamp,
     ) -> Result<(), StateError> {

@@ -18,7 +18,6 @@ fn known(machines: &[(&str, &str)]) -> Memory {
     let mut state = Memory::new();
     for (machine, domain) in machines {
         let machine = id(machine);
-
         MachineName::of(&machine).iter().for_each(|row| state.put(row));
         let description = Description { domain: (*domain).to_owned(), ..Description::default() };
         state.put(&Computer {

@@ -154,27 +154,28 @@ pub(crate) fn apply_row(
             edit.access.imports.add(UNRECORDED);
         }
         edit.access.imports.add(log.id);
-        let is_replaced = match notes
-            .object
-            .filter(|object| edit.access.object_keys.iter().any(|pair| pair.object != *object))
-        {
-            Some(object) if notes.is_retired == Some(true) => {
-                edit.access.is_replaced(object, &DriveKey::all_of(context.state, &edit.access.machine)?)
+        let mut is_retired = notes.is_retired;
+        if let Some(object) = notes.object {
+            edit.access.note_object(object, notes, log.id, context.at);
+            if is_retired == Some(true) && !edit.access.may_retire(context.state, object)? {
+                is_retired = None;
             }
-            _ => false,
-        };
-
-        commands::note_source(context, edit, notes.is_retired.filter(|_| !is_replaced))?;
+        }
+        commands::note_source(context, edit, is_retired)?;
     }
     let row = SourceRow {
         import: import_log::current(context).unwrap_or(context.request),
         overrules: notes.overrules,
         only_proposes: notes.only_proposes,
         users: &edit.access.users_who_count(context.state, users, notes.overrules)?,
-        object: notes.object,
+        // An object's next key would be tied to the user who waits for it.
+        object: notes.object.filter(|_| !notes.only_proposes),
         key: key.map(|(key, _)| key),
         is_new_key: key.is_some_and(|(_, is_new)| is_new),
     };
     edit.note_imported_row(context, &row)?;
+    if notes.object.is_some() {
+        edit.access.drop_contested_ties(context.state)?;
+    }
     edit.audit_or_revert_user_changes(context)
 }

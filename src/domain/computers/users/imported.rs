@@ -1,7 +1,5 @@
 //! Hands a row of an import to the [rule](crate::ties), with the keys that the row may tie, and ends the ties that it disproves.
 
-use std::collections::BTreeSet;
-
 use strongroom_values::ids::{KeyId, LOCAL_DOMAIN, RequestId, Timestamp, UserName};
 use uuid::Uuid;
 
@@ -72,15 +70,12 @@ impl Access {
             None => Vec::from_iter(own.filter(|own| self.is_newest_of_user(own, all, row.import, &accounts))),
         };
         keys.retain(|key| {
+            let is_contested =
+                |object| accounts.iter().any(|account| self.is_contested((object, account), key, all));
             self.doubt_about(key.id).is_none()
-                && !self.is_outdated_by_other_object(key, all)
+                && !row.object.is_some_and(is_contested)
                 && (row.overrules || !self.is_wiped(key, all))
         });
-        if let Some(object) = row.object.filter(|_| !accounts.is_empty()) {
-            let rivals = self.rival_objects(object, &accounts);
-            keys.retain(|key| !rivals.iter().any(|rival| self.may_have(*rival, key.id)));
-            self.end_ties_of(&rivals, (object, row.import), all, now);
-        }
         let stated = ImportedRow {
             import: row.import,
             object: row.object,
@@ -189,24 +184,6 @@ impl Access {
             }
         }
         Ok(false)
-    }
-
-    /// Ends the ties that the `rivals` of `object` have made to keys that may be its own, or are older than its own.
-    fn end_ties_of(
-        &mut self,
-        rivals: &BTreeSet<Uuid>,
-        (object, import): (Uuid, RequestId),
-        all: &[DriveKey],
-        now: Timestamp,
-    ) {
-        for key in all.iter().filter(|_| !rivals.is_empty()) {
-            let is_older = all.iter().any(|own| self.lists(object, own.id) && key.is_outdated_by(own));
-            if is_older || self.may_have(object, key.id) {
-                self.assignments.end_key(key.id, (now, EndCause::NewerImport), Some(import), |own| {
-                    own.source.object().is_some_and(|other| rivals.contains(&other))
-                });
-            }
-        }
     }
 
     /// A row that ties nobody to its `key` still contradicts the earlier imports that gave the key to somebody else.

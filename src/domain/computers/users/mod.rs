@@ -5,6 +5,7 @@ pub(crate) mod evidence;
 pub(crate) mod guard;
 pub(crate) mod imported;
 mod objects;
+mod rivals;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +17,8 @@ use crate::computers::UserMachine;
 use crate::computers::past::Users;
 use crate::people::UserNames;
 use crate::ties::assignments::Assignment;
+
+pub use self::rivals::ListedObject;
 
 impl Access {
     /// Whether the person with these `names` is a user of the computer, with or without a tie.
@@ -79,6 +82,7 @@ impl Access {
         };
         self.imports.0.contains(&import)
             || self.object_keys.iter().any(|pair| pair.import == import)
+            || self.objects.iter().any(|object| object.import == import)
             || self.assignments.iter().any(is_affected)
     }
 

@@ -44,7 +44,6 @@ impl SourceLink {
             .and_then(|((_, listed), current)| (!listed.contains(&current)).then_some(listed));
         let is_unstated = other_imports.is_some_and(|listed| listed.len() < CLAIMS_MAX);
         let restated = is_unstated.then_some(LinkChange::Restated);
-
         if !self.lacks_machine() {
             return Ok(self.change_of_machine(rows)?.or(restated));
         }

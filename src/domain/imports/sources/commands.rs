@@ -31,7 +31,6 @@ pub(crate) fn apply(context: &mut Context<'_>, links: &[SourceLink]) -> Result<(
     check_count("machines", links.len(), MACHINES_PER_ENTRY_MAX)?;
     links.iter().try_for_each(SourceLink::check)?;
     import_log::begin(context)?;
-
     refile::for_each(&uncontested(context, links)?, |link| store(context, link))?;
     Ok(())
 }
@@ -237,7 +236,10 @@ fn forget_unused_ids(context: &mut Context<'_>, machine: &MachineId) -> Result<(
 
 fn drop_id(context: &mut Context<'_>, machine: &MachineId, source: &MachineId) -> Result<(), StateError> {
     free_id(context, machine, source)?;
-    edit(context, machine, |access| access.source_imports.retain(|id, _| !id.has_host_of(source)))
+    edit(context, machine, |access| {
+        access.source_imports.retain(|id, _| !id.has_host_of(source));
+        access.objects.retain(|object| Some(object.id) != source.guid());
+    })
 }
 
 /// Stops `source` from resolving to `machine`. Unlike after [`drop_id`], an undo still finds the keys that it matched.

@@ -36,7 +36,6 @@ pub struct CensusKeeper {
     census: Arc<KeptCensus>,
     /// The row keys of machines that must be read again.
     machines: BTreeSet<Vec<u8>>,
-
     recount: Recount,
     /// The versions of both policies, and the number of revoked enrolment keys, when the rules were last read.
     rule_versions: (u64, u64, usize),

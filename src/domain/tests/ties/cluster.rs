@@ -159,6 +159,10 @@ impl Cluster {
         cluster
     }
 
+    pub fn state(&self) -> &Memory {
+        &self.replica.state
+    }
+
     pub fn wait(&mut self, days: u64) {
         self.now.0 += days * DAY_MS;
     }

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::callers::Operation;
 use strongroom_domain::callers::reason::{EndCause, Reason};
+use strongroom_domain::computers::names::find_by_name;
 use strongroom_domain::computers::{self, Access, UserMachine, keys_of};
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::keys::KeyRecord;
@@ -22,7 +23,6 @@ use strongroom_values::secrets::check_is_none;
 use utoipa::ToSchema;
 
 use super::facts;
-use super::namesakes::namesakes;
 use super::problems::key_that_needs_a_user;
 use crate::key_cause;
 use crate::service::authz::Caller;
@@ -179,12 +179,7 @@ pub(super) fn open(
         .current()
         .any(|own| own.holds(key.id) || (own.source.is_device() && own.days.len() >= SIGN_IN_DAYS));
     // A list cannot say which of two computers with one name has the keys that came with the name alone.
-    let mut has_namesake = false;
-    for other in
-        if proposed.is_empty() { Vec::new() } else { namesakes(rows, &computer.machine, &computer.machine)? }
-    {
-        has_namesake |= computers::required(rows, &other)?.key_count() == 0;
-    }
+    let has_namesake = !proposed.is_empty() && find_by_name(rows, &computer.machine)?.len() > 1;
     let proposal = |(own, account): &(&Assignment, Account)| {
         let computers = rows.rows::<UserMachine>(&UserMachine::prefix(&own.user), None, MANY_COMPUTERS)?;
         let sign_ins = || computer.assignments.iter().filter(|other| other.source.is_device());

@@ -27,7 +27,6 @@ pub(super) struct MachineHoldings {
     pub machine: Option<Arc<Computer>>,
     pub keys: Vec<StoredKey>,
     last_contact: Option<Timestamp>,
-
     /// The sender, unless its certificate was issued by hand.
     device: Option<DeviceId>,
 }
@@ -39,14 +38,12 @@ impl MachineHoldings {
 
     pub fn read(rows: &dyn Rows, id: &MachineId, sender: &Caller) -> Result<Self, StateError> {
         let machine = computers::machine(rows, id)?;
-
         Ok(Self {
             keys: machine
                 .as_ref()
                 .map(|machine| all_keys_of(rows, &machine.id))
                 .transpose()?
                 .unwrap_or_default(),
-
             device: sender.source.device(),
             machine,
             last_contact: computers::last_contact(rows, id)?.map(|contact| contact.at),
@@ -244,7 +241,6 @@ mod tests {
             machine: Some(Computer::first_heard_of(testing::machine(), Timestamp(1)).into()),
             keys: vec![stored(1, KeyState::Disclosed, Some(Timestamp(1))), stored(2, KeyState::Active, None)],
             last_contact: None,
-
             device: None,
         };
         held.should_confirm(&sender, &held.keys[1])

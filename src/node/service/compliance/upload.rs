@@ -166,7 +166,6 @@ impl Service {
             let repeats_users = is_importer && approvals::is_on(view)?;
             let contact = |report: &MachineReport| {
                 let (machine, digest) = (&report.machine, report.digest());
-
                 let is_known = (!repeats_users || report.users.is_empty())
                     && computers::is_last_report(view, machine, &digest)?
                     && computers::required(view, machine)?

@@ -34,7 +34,6 @@ impl Service {
         let read = self.read_state(move |view| {
             let view = &Cached::new(view);
             let (mut rows, mut news) = (vec![proto::JoinedRow::default(); request.rows.len()], Vec::new());
-
             for (row, joined) in request.rows.iter().zip(&mut rows) {
                 // A row that is not valid is refused when it is imported.
                 let (Ok(link), false) = (link(row), row.is_apart || row.is_replaced) else { continue };
@@ -78,7 +77,6 @@ impl Service {
                 (ImportChanges::of(&view, command.request)?, view.position().unwrap_or_default());
             let log =
                 view.row::<ImportLog>(&command.request.row_key())?.filter(|log| log.undone_at.is_none());
-
             let mut copy = Transaction::over(view);
             command.foresee(&mut copy, LogPosition { index: last.index + 1, ..last }, rows)?;
             let with_rows = ImportChanges::of(&copy, command.request)?;

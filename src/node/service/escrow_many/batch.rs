@@ -52,7 +52,6 @@ pub(super) struct Batch {
     /// [`Batch::records`], sealed.
     sealed: Vec<ImportedKey>,
     sealed_bytes: usize,
-
     /// When the batch is committed at the latest.
     pub(super) due: Option<Instant>,
 }
@@ -102,7 +101,6 @@ impl Batch {
         }
         let label = MachineLabel::read(key.deposit.machine.clone(), &key.machine_domain, &name, &serial)
             .in_unit(&unit);
-
         let record = BatchRecord { place, request, key, notes };
         if label.machine.is_stand_in() || label.machine.check_is_one().is_err() || label.is_blank() {
             return self.seal(record, keyring, service);

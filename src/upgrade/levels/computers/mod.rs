@@ -123,7 +123,13 @@ impl Upgrade {
             keys: &keys,
             pasts: &pasts,
         };
-        let assignments = records.assignments()?;
+        let mut assignments = Assignments::default();
+        for own in records.assignments()?.0 {
+            // Earlier releases stored the accounts that the policy excludes, but did not list them.
+            if own.source.is_officer() || !Account::of(state, &own)?.is_excluded {
+                assignments.push(own);
+            }
+        }
         computer.assignments = assignments.clone();
         // An officer who confirms a proposal must not tie a key that may be another computer's.
         for id in keys.iter().map(|stored| stored.key.id) {

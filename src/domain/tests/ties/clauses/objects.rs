@@ -1,6 +1,9 @@
 //! Several objects of a source under one computer's name. Every test imports its rows in both orders, as one file and as
 //! several, and then once more.
 
+use strongroom_domain::computers;
+use strongroom_values::deposit::RowNotes;
+
 use super::*;
 
 /// The keys of Ada and of Ben after the import of `rows`.
@@ -49,6 +52,48 @@ fn a_key_of_two_objects_ties_only_a_user_whom_both_name() {
 fn an_object_without_keys_may_be_the_disk_of_another() {
     assert_ties(|at| vec![key(at, 1, 9).object(7).user(ADA), Row::list(PC, &[BEN]).object(8)], [&[], &[]]);
     assert_ties(|at| vec![key(at, 1, 9).object(7).user(BEN), Row::list(PC, &[BEN]).object(8)], [&[], &[1]]);
+}
+
+#[test]
+fn an_object_without_users_may_be_the_disk_of_another() {
+    assert_ties(|at| vec![key(at, 1, 9).object(7).user(ADA), Row::list(PC, &[]).object(8)], [&[], &[]]);
+    assert_ties(|at| vec![key(at, 1, 9).object(7).user(ADA), key(at, 1, 9).object(8)], [&[], &[]]);
+}
+
+#[test]
+fn a_contested_user_is_a_proposal_until_their_object_gets_a_new_key() {
+    let mut cluster = Cluster::new();
+    cluster.import([key(&cluster, 1, 9).object(7).user(ADA), Row::list(PC, &[BEN]).object(8)]);
+    assert_eq!(cluster.why(ADA, 1), Reason::Proposed);
+    cluster.wait(2);
+    cluster.import([key(&cluster, 2, 1).object(7).user(ADA), Row::list(PC, &[BEN]).object(8)]);
+    assert_eq!([ADA, BEN].map(|person| cluster.keys_of(person)), [vec![2], vec![]]);
+}
+
+#[test]
+fn an_object_without_keys_contests_only_keys_from_before_its_creation() {
+    for (days_old, expected) in [(90, vec![1]), (2, vec![])] {
+        let mut cluster = Cluster::new();
+        cluster.import([key(&cluster, 1, 9).object(7).user(ADA)]);
+        let notes = RowNotes { object_since: Some(cluster.days_ago(days_old)), ..RowNotes::default() };
+        cluster.import_with(notes, [Row::list(PC, &[BEN]).object(8)]);
+        assert_eq!([ADA, BEN].map(|person| cluster.keys_of(person)), [expected, vec![]]);
+    }
+}
+
+#[test]
+fn a_disabled_object_retires_no_computer_that_another_shows_in_use() {
+    let (mut cluster, disabled) =
+        (Cluster::new(), RowNotes { is_retired: Some(true), ..RowNotes::default() });
+    let (old, new) = (key(&cluster, 1, 9).object(7), Row::list(PC, &[BEN]).object(8));
+    let is_retired = |cluster: &Cluster| {
+        computers::required(cluster.state(), &PC.parse().unwrap()).unwrap().access.life.retirement().is_some()
+    };
+    cluster.import([new.clone()]);
+    cluster.import_with(disabled, [old]);
+    assert!(!is_retired(&cluster));
+    cluster.import_with(disabled, [new]);
+    assert!(is_retired(&cluster));
 }
 
 #[test]

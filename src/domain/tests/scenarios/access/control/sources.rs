@@ -24,7 +24,8 @@ pub(super) fn link(source: &str, machine: &str) -> SourceLink {
 
 /// The notes of a row that has `source` as its ID for the computer.
 fn of_object(source: &MachineId) -> RowNotes {
-    RowNotes { object: Some(RequestId::derived(&[source.as_str().as_bytes()]).0), ..RowNotes::default() }
+    let object = source.guid().unwrap_or_else(|| RequestId::derived(&[source.as_str().as_bytes()]).0);
+    RowNotes { object: Some(object), ..RowNotes::default() }
 }
 
 fn joining(links: Vec<SourceLink>) -> Action {
@@ -427,7 +428,7 @@ fn the_ids_of_many_installations_are_bounded_and_no_news_every_night() {
             fleet.import_lone_key(&device(number), number);
             fleet.import_device(link(&device(number), "PC-1"), Some(KIM));
         }
-        assert_eq!(fleet.gets(KIM), Vec::from_iter(1..=9));
+        assert_eq!(fleet.gets(KIM), [9]);
         assert_eq!(fleet.access("PC-1").former_ids, [6, 7, 8, 9].map(|number| id(&device(number))));
     }
 }
