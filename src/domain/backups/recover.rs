@@ -10,7 +10,7 @@ use crate::backups::BackupEvent;
 use crate::callers::Operation;
 use crate::cluster::keyring::{check_keyring, check_rotates};
 use crate::cluster::lineage::Lineage;
-use crate::cluster::{self, ClusterRecord, DepartedNode};
+use crate::cluster::{self, ClusterRecord, members};
 use crate::context::{ApplyError, Context};
 use crate::keys::KeyringRecord;
 use crate::people::invitations::revoke::revoke_at_restore;
@@ -51,8 +51,8 @@ pub(crate) fn recover(context: &mut Context<'_>, recover: &RecoverCluster) -> Re
     let fork = Fork { cluster: stored.id, index: context.position.index, at: context.at };
     Lineage::extend(context.state, fork, context.request)?;
     for id in &lost {
-        let journal_missing_since = cluster::node(context.state, *id)?.map(|node| node.admitted_at);
-        context.state.put(&DepartedNode { id: *id, at: context.at, journal_missing_since });
+        let since = cluster::node(context.state, *id)?.map(|node| node.admitted_at);
+        members::depart(context, *id, since);
     }
     context.state.put(keyring);
     endings::end_consents(context, &|_| true)?;

@@ -208,16 +208,21 @@ pub(crate) fn remove(context: &mut Context<'_>, remove: &RemoveNode) -> Result<(
     }
     if !lookup::has_departed(context.state, *node)? {
         check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
-        let journal_missing_since = journal_missing_since.map(|since| since.min(context.at));
-        context.state.put(&DepartedNode { id: *node, at: context.at, journal_missing_since });
+        depart(context, *node, *journal_missing_since);
         context.state.put(keyring);
-        if let Some(since) = journal_missing_since {
-            context.audit(ClusterEvent::JournalMissing { node: *node, since });
-        }
         context.audit(ClusterEvent::NodeRemoved { node: *node });
         endings::end_consents(context, &|by| by.node_id() == Some(*node))?;
     }
     Ok(())
+}
+
+/// Marks `node` as departed. If its journal is missing since some time, the audit trail says that it may lack reveals.
+pub(crate) fn depart(context: &mut Context<'_>, node: NodeId, journal_missing_since: Option<Timestamp>) {
+    let journal_missing_since = journal_missing_since.map(|since| since.min(context.at));
+    context.state.put(&DepartedNode { id: node, at: context.at, journal_missing_since });
+    if let Some(since) = journal_missing_since {
+        context.audit(ClusterEvent::JournalMissing { node, since });
+    }
 }
 
 /// The stored record of `node`, if it is registered.
