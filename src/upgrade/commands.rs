@@ -97,6 +97,10 @@ impl OldCommand {
         if let Action::ImportKeys(keys) = &mut command.action {
             keys.iter_mut().for_each(|(_, notes)| notes.only_proposes = true);
         }
+        // Their officers had no way to say that, and agreed to the deletion of all keys.
+        if let Action::Correct(Correction::Purge { all_keys, .. }) = &mut command.action {
+            *all_keys = true;
+        }
         Ok(command.apply(state, position, self)?.reply)
     }
 

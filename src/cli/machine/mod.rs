@@ -61,7 +61,13 @@ pub(super) enum MachineCommand {
     ///
     /// Either a second officer runs the same command, or they run `approval grant` and you repeat the
     /// command.
-    Purge(Machines),
+    Purge {
+        #[command(flatten)]
+        machines: Machines,
+        /// Also purge a computer whose keys may be those of two computers with the same name. Check its keys first.
+        #[arg(long)]
+        all_keys: bool,
+    },
     /// Put retired or lost computers back into service. Their users must sign in or be assigned again.
     Reactivate(Machines),
     /// Rename a computer.
@@ -204,7 +210,7 @@ impl MachineCommand {
             }
             _ => None,
         };
-        let mut key_id = String::new();
+        let (mut key_id, all_keys) = (String::new(), matches!(self, Self::Purge { all_keys: true, .. }));
         let (machines, change, target, reason) = match self {
             Self::Departed => return departed(&client, printer).await,
             Self::Lapsed => return lapsed(&client, printer).await,
@@ -218,7 +224,7 @@ impl MachineCommand {
             Self::Device(DeviceCommand::Reject(args)) => (args.machines, "reject-device", args.device, None),
             Self::Lost { machines, reason, on } => (machines, "lost", on, reason),
             Self::Merge { machine, into } => (named(machine, true), "merge", Some(into.into()), None),
-            Self::Purge(machines) => (machines, "purge", None, None),
+            Self::Purge { machines, .. } => (machines, "purge", None, None),
             Self::Reactivate(machines) => (machines, "reactivate", None, None),
             Self::Release { machine } => (Machines::one(machine, false, true), "release", None, None),
             Self::Rename { machine, name, exact } => {
@@ -238,7 +244,7 @@ impl MachineCommand {
         };
         let (change, target, reason) =
             (change.to_owned(), target.unwrap_or_default(), reason.unwrap_or_default());
-        let request = ChangeMachineRequest { change, target, reason, key_id, ..Default::default() };
+        let request = ChangeMachineRequest { change, target, reason, key_id, all_keys, ..Default::default() };
         machines.change(&client, request, column, printer).await
     }
 }

@@ -1,10 +1,11 @@
 //! Which keys an officer means by assigning a user to a computer. Its record may hold a second computer with the same name, which
 //! looks like an earlier installation. If that makes a difference, the officer must name the key.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_values::ids::{KeyId, Timestamp};
 use strongroom_values::key_state::KeyState;
+use strongroom_values::order::Order as _;
 use strongroom_values::refusal::Refusal;
 
 use crate::callers::reason::{EndCause, Reason};
@@ -115,6 +116,14 @@ impl Access {
         Ok(has_two_owners || (keys.len() > 1 && self.has_two_computers(system.as_ref())))
     }
 
+    /// Two of `keys` that are for the same drive, and that neither an agent nor a source's ID joins. The second is the later one.
+    pub(crate) fn keys_not_known_as_one_computers(&self, keys: &[KeyRecord]) -> Option<(KeyId, KeyId)> {
+        let mut counted = Vec::from_iter(keys.iter().filter(|key| self.may_open_a_fixed_drive(key)));
+        counted.order_by_key(|key| key.position);
+        let last_of_drives = BTreeMap::from_iter(counted.into_iter().map(|key| (drive_of(key), key)));
+        last_of_drives.into_values().find_map(|new| Some((*self.rivals_of(new, keys).first()?, new.id)))
+    }
+
     /// Why nobody can give `key` to a user, even by naming it.
     pub(crate) fn objection_to(&self, key: &KeyRecord) -> Option<Refusal> {
         let why = if key.state == KeyState::Disputed || self.is_withheld_without_sender(key.id) {
@@ -137,16 +146,14 @@ impl Access {
     /// The other keys of the drive of `new`, unless they are known to be of the same computer. Retired keys count too, because
     /// an agent retires the keys of its name that it does not have.
     fn rivals_of(&self, new: &KeyRecord, stored: &[KeyRecord]) -> Vec<KeyId> {
-        let (drive, mut rivals) = (drive_of(new), Vec::new());
-        for old in stored.iter().filter(|old| {
-            !old.state.is_disputed_or_withdrawn()
-                && !self.is_of_rejected_device(old.id)
-                && !self.are_of_one_computer(old, new)
-        }) {
-            let is_removable = old.volume.is_removable() || old.volume.is_of_removable_type();
-            rivals.extend((!is_removable && drive_of(old) == drive).then_some(old.id));
-        }
-        rivals
+        let drive = drive_of(new);
+        let of_drive = stored.iter().filter(|old| self.may_open_a_fixed_drive(old) && drive_of(old) == drive);
+        of_drive.filter(|old| !self.are_of_one_computer(old, new)).map(|old| old.id).collect()
+    }
+
+    fn may_open_a_fixed_drive(&self, key: &KeyRecord) -> bool {
+        let is_removable = key.volume.is_removable() || key.volume.is_of_removable_type();
+        !(is_removable || key.state.is_disputed_or_withdrawn() || self.is_of_rejected_device(key.id))
     }
 
     /// Whether two keys have the same secret, the same object or the same agent.
@@ -190,8 +197,9 @@ impl Access {
 
     fn needs_key(&self, why: &str) -> Refusal {
         Refusal::Conflict(format!(
-            "nobody was assigned to {0}, because {why}. Name the user's key, whose ID their recovery screen shows: `strongroom \
-             machine user add {0} USER --key-id KEY_ID`. `strongroom machine show {0}` lists the keys",
+            "nobody was assigned to {0}, because {why}. Name the user's key, whose ID their recovery screen shows. In the \
+             portal, choose it in the list of keys. On the command line, find it with `strongroom machine show {0}`, and run \
+             `strongroom machine user add {0} USER --key-id KEY_ID`",
             self.machine
         ))
     }

@@ -59,7 +59,9 @@ pub(crate) fn apply(context: &mut Context<'_>, correction: &Correction) -> Resul
         })?,
         Correction::Reactivate { machine } => change_machine(context, machine, life::commands::reactivate)?,
         Correction::Rotate { machine } => rotate(context, &*known_machine(context, machine)?)?,
-        Correction::Purge { machine } => erase::purge(context, &*known_machine(context, machine)?)?,
+        Correction::Purge { machine, all_keys } => {
+            erase::purge(context, &*known_machine(context, machine)?, *all_keys)?
+        }
         // These two take several commands, and repeating one changes nothing, so their requests are not remembered.
         Correction::Forget { name, machines } => return erase::forget(context, name, machines),
         Correction::UndoImport { .. } => {}

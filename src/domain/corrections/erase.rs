@@ -33,7 +33,7 @@ const PURGED_PER_ENTRY_MAX: usize = 256;
 pub const PURGE_DAYS_MIN: u32 = 7;
 
 /// Records the first officer's request to purge a computer, or deletes the computer once the request is approved.
-pub(crate) fn purge(context: &mut Context<'_>, machine: &Computer) -> Result<(), ApplyError> {
+pub(crate) fn purge(context: &mut Context<'_>, machine: &Computer, all_keys: bool) -> Result<(), ApplyError> {
     let access = &machine.access;
     let (id, life) = (&machine.id, &access.life);
     let days = purge_days(context.state, &*policy::in_force(context.state)?)?;
@@ -64,6 +64,15 @@ pub(crate) fn purge(context: &mut Context<'_>, machine: &Computer) -> Result<(),
             "{id} was not purged, because two computers seem to have that name. Review its keys with `strongroom \
              machine show {id}`. Move those of the other computer with `strongroom key move`, or withdraw them \
              with `strongroom key withdraw`"
+        ))
+        .into());
+    }
+    if !all_keys && let Some((old, new)) = access.keys_not_known_as_one_computers(&keys) {
+        return Err(Refusal::Conflict(format!(
+            "{id} was not purged, because nothing shows that its keys {old} and {new} are of one computer. It may have been \
+             reinstalled, or another computer may have the same name. Review the keys with `strongroom machine show {id}`, \
+             and move those of another computer with `strongroom key move`. To delete them all, repeat the command with \
+             --all-keys (`all_keys` in the API)"
         ))
         .into());
     }

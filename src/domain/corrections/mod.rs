@@ -35,7 +35,12 @@ pub enum Correction {
     /// Ask the device for new keys.
     Rotate { machine: MachineId },
     /// Ask to delete a retired machine, or agree to the request of another officer.
-    Purge { machine: MachineId },
+    Purge {
+        machine: MachineId,
+        /// The officer has checked that no other computer with this name has one of the keys.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        all_keys: bool,
+    },
     /// Remove the names of a person from these machines. Without machines, forget the person: that is the last step.
     Forget { name: UserName, machines: Vec<MachineId> },
     /// Take back what an import said about these keys and machines.

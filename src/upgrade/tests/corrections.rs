@@ -50,7 +50,7 @@ fn commands_keep_decoding() {
         Correction::Lose { machine: machine(), reason: reason(), at: Some(Timestamp(1)) },
         Correction::Reactivate { machine: machine() },
         Correction::Rotate { machine: machine() },
-        Correction::Purge { machine: machine() },
+        Correction::Purge { machine: machine(), all_keys: false },
         Correction::Forget { name: user(), machines: vec![machine()] },
         Correction::UndoImport { import: IMPORT, keys: vec![key_id], machines: vec![machine()] },
     ];

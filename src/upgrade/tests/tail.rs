@@ -210,7 +210,7 @@ fn a_key_that_no_release_would_accept_is_not_stored_and_replaces_none() {
 fn a_purge_that_todays_rules_refuse_deletes_nothing() {
     let mut tail = Tail::new();
     for officer in ["olga", "otto"] {
-        tail.correct(officer, Correction::Purge { machine: machine() }, Vec::new());
+        tail.correct(officer, Correction::Purge { machine: machine(), all_keys: false }, Vec::new());
     }
     assert_eq!(tail.state_of(1), Some(KeyState::Active));
 }

@@ -62,8 +62,17 @@ impl Service {
         let is_correction = CORRECTIONS.contains(&request.change.as_str());
         let operation = if is_correction { Operation::Correct } else { Operation::ChangeAssignments };
         self.authorize_change(caller, operation).await?;
-        let ChangeMachineRequest { request_id, machine, change, target, reason, dry_run, exact, key_id } =
-            request;
+        let ChangeMachineRequest {
+            request_id,
+            machine,
+            change,
+            target,
+            reason,
+            dry_run,
+            exact,
+            key_id,
+            all_keys,
+        } = request;
         let key = match key_id.as_str() {
             "" => None,
             typed if change == "add-user" => Some(self.meant_key(typed).await?.0),
@@ -85,7 +94,7 @@ impl Service {
             self.check_has_no_namesake(&machine, &id)?;
         }
         let action = if is_correction {
-            let correction = self.correction_of(id.clone(), &change, &target, &reason)?;
+            let correction = self.correction_of(id.clone(), &change, (&target, &reason, all_keys))?;
             if let Correction::Rename { machine, to: result } | Correction::Merge { machine, into: result } =
                 &correction
             {

@@ -140,8 +140,7 @@ impl Service {
         &self,
         machine: MachineId,
         change: &str,
-        target: &str,
-        reason: &str,
+        (target, reason, all_keys): (&str, &str, bool),
     ) -> Result<Correction, ServiceError> {
         Ok(match change {
             "rename" => Correction::Rename { machine, to: MachineId::called(target)? },
@@ -150,7 +149,7 @@ impl Service {
             "lost" => Correction::Lose { machine, reason: read_reason(reason)?, at: read_day(target)? },
             "reactivate" => Correction::Reactivate { machine },
             "rotate" => Correction::Rotate { machine },
-            "purge" => Correction::Purge { machine },
+            "purge" => Correction::Purge { machine, all_keys },
             _ => return Err(Invalid::new("change", format!("one of {}", CORRECTIONS.join(", "))).into()),
         })
     }

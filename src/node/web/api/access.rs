@@ -44,6 +44,9 @@ struct ChangeBody {
     /// each drive, and the change is refused if that may be another computer's.
     #[serde(default)]
     key_id: String,
+    /// For `purge`: also delete keys of one drive that may be those of two computers with this name. Each officer must say so.
+    #[serde(default)]
+    all_keys: bool,
 }
 
 /// Change a machine, on record: its users, its devices, its name, or whether it is in use
@@ -52,11 +55,20 @@ struct ChangeBody {
     request_body = ChangeBody,
     responses((status = OK, description = "The computer after the change.", body = MachineFacts)))]
 pub(super) async fn change_machine(call: ApiCall) -> ApiResult {
-    let ChangeBody { change, target, reason, dry_run, exact, key_id } = call.http.json()?;
+    let ChangeBody { change, target, reason, dry_run, exact, key_id, all_keys } = call.http.json()?;
     let (request_id, machine) = (call.request_id(), call.http.id.clone());
     let (target, reason) = (target.unwrap_or_default(), reason.unwrap_or_default());
-    let message =
-        ChangeMachineRequest { request_id, machine, change, target, reason, dry_run, exact, key_id };
+    let message = ChangeMachineRequest {
+        request_id,
+        machine,
+        change,
+        target,
+        reason,
+        dry_run,
+        exact,
+        key_id,
+        all_keys,
+    };
     Ok(json_response(
         &call.service().change_machine(&call.caller(Operation::ChangeAssignments), message).await?,
     ))

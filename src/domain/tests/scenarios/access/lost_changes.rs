@@ -202,7 +202,7 @@ fn a_lost_purge_ends_all_rights_and_deletes_no_key() {
         fleet.correct_as("olga", Correction::Retire { machine: id("PC-1"), reason: String::new() });
         fleet.wait(4_000);
         for officer in ["olga", "oscar"] {
-            fleet.correct_as(officer, Correction::Purge { machine: id("PC-1") });
+            fleet.correct_as(officer, Correction::Purge { machine: id("PC-1"), all_keys: false });
         }
     });
     assert_eq!(fleet.merge(&lost), ["machine-purged?", "device-revoked"]);

@@ -88,7 +88,7 @@ fn purge(cluster: &mut Cluster) -> bool {
     cluster
         .order(Action::Correct(Correction::Retire { machine: machine.clone(), reason: "sold".to_owned() }));
     cluster.wait(1000);
-    cluster.try_order(Action::Correct(Correction::Purge { machine }))
+    cluster.try_order(Action::Correct(Correction::Purge { machine, all_keys: true }))
 }
 
 #[test]

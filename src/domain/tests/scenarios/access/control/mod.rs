@@ -72,7 +72,7 @@ fn require(is_on: bool) -> Action {
 }
 
 fn purge(machine: &str) -> Action {
-    correct(Correction::Purge { machine: id(machine) })
+    correct(Correction::Purge { machine: id(machine), all_keys: false })
 }
 
 fn redeem(token: u8, pair: u8, peer_address: &str) -> Action {

@@ -8,7 +8,7 @@ use super::*;
 
 impl Fleet {
     pub(crate) fn purge(&mut self, by: &str, machine: &str) -> Reply {
-        self.try_correct(&officer(by), Correction::Purge { machine: id(machine) })
+        self.try_correct(&officer(by), Correction::Purge { machine: id(machine), all_keys: true })
     }
 
     pub(crate) fn retire_and_purge(&mut self, machine: &str) {
@@ -54,6 +54,32 @@ fn a_purge_needs_a_retirement_the_wait_and_two_officers() {
     assert_eq!(fleet.purge("olga", "PC-1"), Reply::Done);
     fleet.report(&named("PC-1"), &[], &[1]);
     assert!(refusal(fleet.purge("otto", "PC-1")).contains("still in service"), "its device is back");
+}
+
+#[test]
+fn each_officer_must_agree_to_delete_keys_that_may_be_of_two_computers() {
+    let plain = |fleet: &mut Fleet, by, machine| {
+        fleet.try_correct(&officer(by), Correction::Purge { machine: id(machine), all_keys: false })
+    };
+    let mut fleet = Fleet::new();
+    fleet.file(&[line("PC-1", 1, None), line("PC-3", 5, None)]);
+    fleet.file(&[line("PC-1", 2, None)]);
+    fleet.escrow(&named("PC-2"), 3, None);
+    fleet.rotate(&named("PC-2"), 4);
+    ["PC-1", "PC-2", "PC-3"].into_iter().for_each(|machine| fleet.retire(machine));
+    fleet.wait(30);
+
+    // One agent has sent both keys of PC-2, and PC-3 has only one.
+    for (by, machine) in [("olga", "PC-2"), ("otto", "PC-2"), ("olga", "PC-3"), ("otto", "PC-3")] {
+        assert_eq!(plain(&mut fleet, by, machine), Reply::Done);
+    }
+    let why = refusal(plain(&mut fleet, "olga", "PC-1"));
+    assert!(why.contains(&format!("{} and {}", key_id(1), key_id(2))) && why.contains("--all-keys"), "{why}");
+    assert_eq!(fleet.purge("olga", "PC-1"), Reply::Done);
+    assert_eq!(refusal(plain(&mut fleet, "otto", "PC-1")), why);
+    assert_eq!(fleet.all_keys().len(), 2);
+    assert_eq!(fleet.purge("otto", "PC-1"), Reply::Done);
+    assert_eq!(fleet.all_keys(), []);
 }
 
 #[test]
