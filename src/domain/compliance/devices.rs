@@ -1,27 +1,24 @@
 //! The verdict on a machine with several devices: the worst of their reports counts.
 
-use strongroom_values::ids::DeviceId;
 use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
 use super::findings::{Finding, findings_with_errors};
 use super::verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
-use crate::computers::Access;
+use crate::computers::concerns::{Concerns, DeviceConcerns};
 use crate::computers::devices::agent_record::OtherReport;
-use crate::computers::reported::{DeviceError, StateAt};
+use crate::computers::reported::StateAt;
 
-/// The verdict and the findings that reports give. `evidence` has the stored report, whose agent has reported `errors` too.
-/// `is_doubted` says that its device is unverified.
+/// The verdict and the findings that reports give. `evidence` has the stored report, and `is_doubted` says that its device is
+/// unverified.
 pub(crate) fn judge(
     evidence: &Evidence<'_>,
-    errors: &[DeviceError],
-    access: &Access,
+    concerns: &Concerns,
     is_doubted: bool,
     other_reports: &[&OtherReport],
 ) -> (Verdict, Vec<Finding>) {
-    let reporter = access.reporter.and_then(|(device, _)| device);
-    let (mut worst, mut findings) = judge_one(evidence, errors, access, reporter);
+    let (mut worst, mut findings) = judge_one(evidence, &concerns.errors, &concerns.reporter);
     if is_doubted {
-        findings.extend(unproved(access, reporter));
+        findings.extend(unproved(&concerns.reporter));
         worst = doubted(worst);
     }
     for other in other_reports {
@@ -39,8 +36,10 @@ pub(crate) fn judge(
         if theirs.is_stale() {
             continue;
         }
-        let (verdict, more) = judge_one(&theirs, &[], access, Some(other.device));
-        findings.extend(more.into_iter().chain(unproved(access, Some(other.device))));
+        let device = concerns.others.iter().find(|(id, _)| *id == other.device);
+        let device = device.map(|(_, own)| own.clone()).unwrap_or_default();
+        let (verdict, more) = judge_one(&theirs, &[], &device);
+        findings.extend(more.into_iter().chain(unproved(&device)));
         if severity(verdict.status) > severity(worst.status) {
             worst = verdict;
         }
@@ -59,26 +58,19 @@ fn doubted(mut verdict: Verdict) -> Verdict {
     verdict
 }
 
-fn judge_one(
-    evidence: &Evidence<'_>,
-    errors: &[DeviceError],
-    access: &Access,
-    device: Option<DeviceId>,
-) -> (Verdict, Vec<Finding>) {
-    // The key of another device's `C:` is not missing on this one.
-    let is_of_other = |key: &KeyFacts| {
-        let mut senders = access.devices.iter().filter(|own| own.proved.contains(&key.id)).peekable();
-        device.is_some() && senders.peek().is_some() && senders.all(|own| Some(own.id) != device)
+fn judge_one(evidence: &Evidence<'_>, errors: &[u32], device: &DeviceConcerns) -> (Verdict, Vec<Finding>) {
+    let own = |key: &KeyFacts| KeyFacts {
+        in_use: key.in_use && !device.keys_of_others.contains(&key.id),
+        ..key.clone()
     };
-    let own = |key: &KeyFacts| KeyFacts { in_use: key.in_use && !is_of_other(key), ..key.clone() };
     let keys = Vec::from_iter(evidence.keys.iter().map(own));
     let evidence = Evidence { keys: &keys, ..*evidence };
     (verdict(&evidence), findings_with_errors(&evidence, errors))
 }
 
-fn unproved(access: &Access, device: Option<DeviceId>) -> Option<Finding> {
+fn unproved(device: &DeviceConcerns) -> Option<Finding> {
     let finding = Finding { kind: FindingKind::KeyNotProved, volume: None, key_id: None, since: None };
-    (!access.is_authoritative(device) && !access.is_rejected(device)).then_some(finding)
+    device.is_unproved.then_some(finding)
 }
 
 /// An exemption holds for all devices alike.

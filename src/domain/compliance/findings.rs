@@ -5,13 +5,13 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
-use strongroom_values::key_state::KeyState;
+
 use strongroom_values::words::FindingKind;
 
 use super::verdict::{Evidence, is_longer_than};
-use crate::computers::Access;
+use crate::computers::concerns::{Concerns, KeyConcern};
 use crate::computers::reported::DeviceError;
-use crate::keys::{KeyRecord, StoredKey};
+use crate::keys::StoredKey;
 
 /// A finding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -32,11 +32,11 @@ pub fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
 }
 
 /// As [`findings`], for a device that has reported `errors` beside the one in its state.
-pub(crate) fn findings_with_errors(evidence: &Evidence<'_>, errors: &[DeviceError]) -> Vec<Finding> {
+pub(crate) fn findings_with_errors(evidence: &Evidence<'_>, errors: &[u32]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let volumes = evidence.state().map_or(&[][..], |state| &state.volumes);
     let error = evidence.state().and_then(|state| state.error);
-    let has_error = |code| error == Some(code) || errors.iter().any(|other| other.code == code);
+    let has_error = |code| error == Some(code) || errors.contains(&code);
     let failed_test = has_error(DeviceError::KEY_DOES_NOT_OPEN);
     for volume in volumes.iter().filter(|volume| volume.needs_recovery_key()) {
         let about = |kind, key_id| Finding { kind, volume: Some(volume.volume.clone()), key_id, since: None };
@@ -74,24 +74,29 @@ pub(crate) fn findings_with_errors(evidence: &Evidence<'_>, errors: &[DeviceErro
     findings
 }
 
-/// The findings about `keys` that need no report: those that an officer settles.
-pub fn findings_of_keys(access: &Access, keys: &[StoredKey], at: Timestamp) -> Vec<Finding> {
-    let all = || keys.iter().map(|known| &known.key);
-    let mut found: Vec<(FindingKind, &KeyRecord)> = all()
-        .filter(|key| key.state == KeyState::Disputed)
-        .map(|key| (FindingKind::KeyDisputed, key))
-        .collect();
-    found.extend(access.unproved_keys(keys).into_iter().map(|key| (FindingKind::KeyNotProved, key)));
-    found
-        .extend(all().filter(|key| access.shared.contains(&key.id)).map(|key| (FindingKind::KeyShared, key)));
-    let current = access.current_keys(keys).map(|known| &known.key);
-    let on_clones = current.filter(|key| access.used_again(at).any(|id| id == key.id));
-    found.extend(on_clones.map(|key| (FindingKind::MachineCloned, key)));
-    let finding = |(kind, key): (FindingKind, &KeyRecord)| Finding {
-        kind,
-        volume: Some(key.volume.clone()),
-        key_id: Some(key.id),
-        since: (kind == FindingKind::KeyDisputed).then_some(key.escrowed_at),
+/// The findings at the time `at` that need no report. `keys` are in the order of their ids.
+pub(crate) fn findings_of_concerns(
+    concerns: &Concerns,
+    keys: &[StoredKey],
+    is_lost: bool,
+    at: Timestamp,
+) -> Vec<Finding> {
+    let of_key = |&KeyConcern { kind, key, until }: &KeyConcern| {
+        let key = &keys[keys.binary_search_by_key(&key, |stored| stored.key.id).ok()?].key;
+        until.is_none_or(|until| at < until).then(|| Finding {
+            kind,
+            volume: Some(key.volume.clone()),
+            key_id: Some(key.id),
+            since: (kind == FindingKind::KeyDisputed).then_some(key.escrowed_at),
+        })
     };
-    found.into_iter().map(finding).collect()
+    let periods = [
+        (FindingKind::UnusualRecovery, concerns.unusual_recovery),
+        (FindingKind::DeviceRefused, concerns.refusal.filter(|_| !is_lost)),
+    ];
+    let of_agent = periods.into_iter().filter_map(|(kind, period)| {
+        let since = Some(period.filter(|(_, end)| at < *end)?.0);
+        Some(Finding { kind, volume: None, key_id: None, since })
+    });
+    concerns.keys.iter().filter_map(of_key).chain(of_agent).collect()
 }

@@ -96,20 +96,23 @@ pub(crate) fn note_domain(
 }
 
 /// Stores a check-in of a known computer, with its last report.
-pub(crate) fn note_contact(context: &mut Context<'_>, id: &MachineId, said: Option<LastReport>) {
-    context.state.put(&LastContact { machine: id.clone(), at: context.at, said });
+pub(crate) fn note_contact(
+    context: &mut Context<'_>,
+    id: &MachineId,
+    said: Option<LastReport>,
+) -> Result<(), StateError> {
+    let before = lookup::last_contact(context.state, id)?;
+    context.state.put(&LastContact::after(before, id.clone(), context.at, said));
+    Ok(())
 }
 
 /// Clears the digest of the last report, so that the next report is stored in full even if it is unchanged.
 pub(crate) fn ask_for_whole_report(context: &mut Context<'_>, id: &MachineId) -> Result<(), StateError> {
-    if let Some(LastContact { machine, at, said: Some(last_report) }) =
-        lookup::last_contact(context.state, id)?
+    if let Some(mut contact) = lookup::last_contact(context.state, id)?
+        && let Some(said) = &mut contact.said
     {
-        context.state.put(&LastContact {
-            machine,
-            at,
-            said: Some(LastReport { digest: [0; 32], ..last_report }),
-        });
+        said.digest = [0; 32];
+        context.state.put(&contact);
     }
     Ok(())
 }

@@ -15,10 +15,12 @@
 //! | `life` | its retirement and loss |
 //! | `need` | whether its keys require approval |
 //! | `scope` | whether a help desk that is limited to groups serves it |
+//! | `concerns` | what its findings depend on, apart from its reports |
 //! | `past` | what was true of it before, for reports of a past day |
 
 pub mod access;
 pub(crate) mod basics;
+pub mod concerns;
 pub mod devices;
 pub(crate) mod edit;
 mod events;

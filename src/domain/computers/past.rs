@@ -11,6 +11,7 @@ use strongroom_values::ids::{MachineId, Timestamp, UserName};
 use strongroom_values::inventory::Description;
 use strongroom_values::tally::DAY_MS;
 
+use super::concerns::Concerns;
 use super::devices::Sender;
 use super::devices::agent_record::{AgentRecord, Doubt, OtherReport};
 use super::exemption::Exemption;
@@ -49,6 +50,8 @@ pub enum Fact {
     Loss(Loss),
     /// A retirement that no longer fits into the computer's own list.
     Retirement(Retirement),
+    /// What its findings depended on.
+    Concerns(Box<Concerns>),
 }
 
 /// The variant of a [`Fact`]. Its number is part of the row key.
@@ -65,6 +68,7 @@ pub enum FactKind {
     Exemption,
     Loss,
     Retirement,
+    Concerns,
 }
 
 /// The users of a computer.
@@ -256,11 +260,16 @@ pub(crate) fn replace_inventory(
 
 /// Gives `into` the losses of `from`, which is merged into it, its exemptions if `into` has none, and its facts of the time
 /// before `into` was known. Its reports of that time are judged by those.
-pub(crate) fn join(state: &mut dyn State, from: &Computer, into: &Computer) -> Result<(), StateError> {
+pub(crate) fn join(
+    state: &mut dyn State,
+    (from, concerns): (&Computer, &Concerns),
+    into: &Computer,
+) -> Result<(), StateError> {
     let has_exemption = state.shared::<Exemption>(&into.id.row_key())?.is_some();
     let (mut past, until) = (MachinePast::read(state, &from.id)?, into.first_seen);
     let mut last = Vec::new();
-    for present in if from.first_seen < until { reported_facts(from) } else { Vec::new() } {
+    let facts = reported_facts(from).into_iter().chain([Fact::Concerns(Box::new(concerns.clone()))]);
+    for present in facts.filter(|_| from.first_seen < until) {
         let kind = present.kind();
         let just_before = Timestamp(until.0 - 1);
         let fact = past.at(kind, Some(just_before)).map_or(Some(present), |row| row.fact.clone());
@@ -334,6 +343,7 @@ impl Fact {
             Self::Exemption(_) => FactKind::Exemption,
             Self::Loss(_) => FactKind::Loss,
             Self::Retirement(_) => FactKind::Retirement,
+            Self::Concerns(_) => FactKind::Concerns,
         }
     }
 }

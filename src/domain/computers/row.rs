@@ -9,10 +9,11 @@
 //! | its [last contact](super::reported::LastContact) | an unchanged check-in writes nothing else |
 //! | its [exemption](super::exemption) | few computers have one, and officers list them all |
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::ids::{KeyId, MachineId, Timestamp};
 use strongroom_values::inventory::Description;
 
 use super::Access;
@@ -62,6 +63,9 @@ pub struct Computer {
     /// When the last day began on which keys of it were archived, and how many were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived: Option<(Timestamp, usize)>,
+    /// Those of its unarchived keys that are disputed, wherever they are stored.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub disputed_keys: BTreeSet<KeyId>,
 }
 
 impl Computer {
@@ -79,6 +83,7 @@ impl Computer {
             report: None,
             agent: None,
             archived: None,
+            disputed_keys: BTreeSet::new(),
         }
     }
 
@@ -104,6 +109,7 @@ pub fn change<T>(
     id: &MachineId,
     edit: impl FnOnce(&mut Computer) -> T,
 ) -> Result<T, StateError> {
+    state.will_change(id)?;
     let stored: Arc<Computer> = state.required_shared(&id.row_key())?;
     let mut computer = Computer::clone(&stored);
     let result = edit(&mut computer);

@@ -28,6 +28,7 @@ use crate::callers::denial::Denial;
 use crate::callers::source::check_source;
 use crate::cluster::{self, ClusterRecord};
 use crate::compliance::exemptions;
+use crate::computers::concerns::Watch;
 use crate::context::{ApplyError, Context};
 use crate::import_log::totals;
 use crate::keys::sealer::Sealer;
@@ -58,12 +59,16 @@ impl Command {
         if state.cache().is_none() {
             return self.apply(&mut Cached::new(state), position, sealer);
         }
-        let answer = self.begin(state, position).and_then(|mut context| {
-            context.sealer = sealer;
+        let (mut state, mut applied_at) = (Watch::new(state), self.at);
+        let answer = self.begin(&mut state, position).and_then(|mut context| {
+            (context.sealer, applied_at) = (sealer, context.at);
             let reply = self.once(&mut context, |context| route::apply(context, &self.action));
             let denial = self.finish(context)?;
             Ok(Answer { reply: reply?, denial })
         });
+        if !matches!(answer, Err(ApplyError::Failed(_))) {
+            state.finish(applied_at)?;
+        }
         let (reply, denial) = match answer {
             Ok(answer) => return Ok(answer),
             Err(ApplyError::Failed(error)) => return Err(error),

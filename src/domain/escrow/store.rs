@@ -127,7 +127,7 @@ fn note_machine(
     let (id, users) = (&key.machine, offer.escrow.user.as_slice());
 
     if offer.import.is_none() {
-        basics::note_contact(context, id, computers::last_report(context.state, id)?);
+        basics::note_contact(context, id, computers::last_report(context.state, id)?)?;
     }
 
     let is_change_applied = if offer.is_of_device(context) {

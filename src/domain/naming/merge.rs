@@ -7,6 +7,7 @@ use strongroom_values::typed::lower;
 
 use crate::approvals::{RequestedAction, endings};
 use crate::compliance::upload;
+use crate::computers::concerns::Concerns;
 use crate::computers::devices::enrolled::has_no_device;
 use crate::computers::edit::{AccessEdit, edit};
 use crate::computers::exemption::Exemption;
@@ -65,7 +66,8 @@ fn move_all(
 ) -> Result<(), ApplyError> {
     batch::flush(context, from)?;
     batch::flush(context, into)?;
-    let keys = next_keys(context, from)?;
+    let (keys, concerns) =
+        (next_keys(context, from)?, Concerns::read(context.state, from)?.unwrap_or_default());
     if !keys.is_empty() {
         let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
         let (moved, from_record) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
@@ -97,12 +99,18 @@ fn move_all(
     begin(context, from, into, is_rename)?;
     let (from_past, from_names) =
         (MachinePast::read(context.state, from)?, computers::required(context.state, from)?.grouped_names());
-    join_rest(context, &*computers::required(context.state, from)?, into, is_rename || keeps_name)?;
+    join_rest(
+        context,
+        (&*computers::required(context.state, from)?, &concerns),
+        into,
+        is_rename || keeps_name,
+    )?;
     if is_rename {
         // What the steps of the rename have recorded under the new name is not the computer's past.
         past::delete(context.state, into)?;
         from_past.store_for(context.state, into);
         past::note(context.state, into, Fact::Names(from_names), context.at)?;
+        past::note(context.state, into, Fact::Concerns(Box::new(concerns)), context.at)?;
     }
     for row in aliases::alias_rows(into, from) {
         if row.is_told == keeps_name {
@@ -150,12 +158,12 @@ fn next_keys(context: &Context<'_>, machine: &MachineId) -> Result<Vec<KeyRecord
 /// `from` is not retired and `may_reactivate` is set.
 fn join_rest(
     context: &mut Context<'_>,
-    from: &Computer,
+    (from, concerns): (&Computer, &Concerns),
     into: &MachineId,
     may_reactivate: bool,
 ) -> Result<(), StateError> {
     let target = computers::required(context.state, into)?;
-    past::join(context.state, from, &target)?;
+    past::join(context.state, (from, concerns), &target)?;
     let domain = computers::names::domain_of(context.state, &from.id)?;
     let mut edit = AccessEdit::without_caller(context, into)?;
     let mut from_record = from.access.clone();

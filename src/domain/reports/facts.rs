@@ -1,10 +1,13 @@
 //! The facts about a machine at the time of a report. `past` is that time, or `None` for the present. A result of `None` means
 //! that the fact is no longer known.
 
+use std::borrow::Cow;
+
 use strongroom_values::ids::Timestamp;
 use strongroom_values::tally::DAY_MS;
 
 use super::Bundle;
+use crate::computers::concerns::Concerns;
 use crate::computers::devices::Sender;
 use crate::computers::devices::agent_record::OtherReport;
 use crate::computers::exemption::Exemption;
@@ -70,6 +73,19 @@ impl Bundle {
         let is_by_then =
             |other: &&OtherReport| past.is_none_or(|past| other.at.0 / DAY_MS <= past.0 / DAY_MS);
         Some(reports.iter().filter(is_by_then).collect())
+    }
+
+    pub(super) fn concerns_at(&self, past: Option<Timestamp>) -> Option<Cow<'_, Concerns>> {
+        if past.is_some_and(|past| past < self.machine.first_seen) {
+            return Some(Cow::default());
+        }
+        fact!(
+            self,
+            Concerns,
+            past,
+            |own| Cow::Borrowed(&**own),
+            Cow::Owned(Concerns::of(&self.machine, &self.keys))
+        )
     }
 
     pub(super) fn exemption_at(&self, past: Option<Timestamp>) -> Option<&Exemption> {

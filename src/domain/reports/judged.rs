@@ -9,12 +9,13 @@ use strongroom_values::words::{FindingKind, ReasonKind, VolumeKind};
 
 use super::query::{MachineFilter, MachineQuery};
 use super::row::Cell;
-use crate::compliance::findings::{findings_of_keys, findings_with_errors};
+use crate::compliance::findings::findings_of_concerns;
 use crate::compliance::policy::asks_for_pin;
 use crate::compliance::rules::{PolicyInForce, ReportRules};
 use crate::compliance::verdict::verdict_without_facts;
 use crate::compliance::{self, CompliancePolicy, Evidence, Finding, KeyFacts, Reason, Verdict};
-use crate::computers::devices::agent_record::{AgentRecord, OtherReport};
+
+use crate::computers::devices::agent_record::OtherReport;
 use crate::computers::exemption::{Exemption, ExemptionGrant};
 use crate::computers::past::Users;
 use crate::computers::reported::{ComplianceRecord, DevicePolicy, MachineState, StateAt, VolumeReport};
@@ -55,7 +56,9 @@ impl<'a> JudgedMachine<'a> {
         }
         let facts = |known: &StoredKey| KeyFacts::of(&known.key, query.key_state(known)?);
         let keys: Vec<KeyFacts> = bundle.keys.iter().filter_map(facts).collect();
-        let rotation_owed_since = machine.rotation_owed_since.filter(|since| *since <= at);
+        let concerns = bundle.concerns_at(past);
+        let rotation_owed_since =
+            concerns.as_ref().and_then(|own| own.rotation_owed_since).filter(|since| *since <= at);
         let in_force = rules.at(past);
         let basis =
             in_force.and_then(|in_force| Basis::of(bundle, past, &in_force.policy, &rules.revoked_keys));
@@ -70,40 +73,18 @@ impl<'a> JudgedMachine<'a> {
             keys: &keys,
             exemption: bundle.exemption_at(past),
         };
-        // Only the newest report of the agent, and the last recovery, are kept.
-        let agent = bundle.machine.agent.as_ref().filter(|_| !as_of);
-        let errors = agent.and_then(|agent| agent.report.as_ref()).map_or(&[][..], |own| &own.errors);
-        let (verdict, mut findings) = match &basis {
+        let (verdict, mut findings) = match basis.as_ref().zip(concerns.as_deref()) {
             None => (verdict_without_facts(&evidence), Vec::new()),
-            Some(basis) => {
-                let (worst, findings) = compliance::devices::judge(
-                    &evidence,
-                    errors,
-                    &machine.access,
-                    basis.is_doubted,
-                    &basis.other_reports,
-                );
-                // Which device had sent which key in the past is not known.
-                (worst, if as_of { findings_with_errors(&evidence, errors) } else { findings })
+            Some((basis, concerns)) => {
+                compliance::devices::judge(&evidence, concerns, basis.is_doubted, &basis.other_reports)
             }
         };
-        // Which keys were disputed or unproved in the past is not known.
-        if !as_of {
-            let of_keys = findings_of_keys(&machine.access, &bundle.keys, at);
+        if let Some(concerns) = concerns.as_deref() {
+            let more = findings_of_concerns(concerns, &bundle.keys, bundle.is_lost_at(past), at);
             // The finding of a key says more than that of a device.
-            findings.retain(|own| of_keys.iter().all(|of_key| of_key.kind != own.kind));
-            findings.extend(of_keys);
+            findings.retain(|own| more.iter().all(|other| other.kind != own.kind));
+            findings.extend(more);
         }
-        let is_lost = bundle.is_lost_at(past);
-        let periods = [
-            (FindingKind::UnusualRecovery, agent.and_then(AgentRecord::finding)),
-            (FindingKind::DeviceRefused, agent.filter(|_| !is_lost).and_then(AgentRecord::refusal)),
-        ];
-        let of_agent = periods.into_iter().filter_map(|(kind, period)| {
-            let since = Some(period.filter(|period| at < period.end)?.start);
-            Some(Finding { kind, volume: None, key_id: None, since })
-        });
-        findings.extend(of_agent);
         let description = description(bundle);
         Some(Self {
             bundle,

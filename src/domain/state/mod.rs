@@ -115,6 +115,14 @@ pub trait State: Rows {
     fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode);
     /// Removes the row under `key`, if there is one.
     fn remove(&mut self, table: Table, key: &[u8]);
+
+    /// Announces a change to the row or the keys of a computer, for a state that keeps track of those.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    fn will_change(&mut self, _machine: &MachineId) -> Result<(), StateError> {
+        Ok(())
+    }
 }
 
 impl<T: TablesMut> State for T {

@@ -18,6 +18,9 @@ use strongroom_store::spool::SpoolLimits;
 use strongroom_store::{StoreError, format};
 use strongroom_values::ids::ClusterId;
 
+/// Tells apart the builds of one version whose censuses differ.
+const LAYOUT: u32 = 2;
+
 /// The file of a data directory.
 #[derive(Debug, Clone)]
 pub struct CensusFile(pub PathBuf);
@@ -73,7 +76,7 @@ impl CensusFile {
 }
 
 fn writer(cluster: ClusterId) -> (String, ClusterId) {
-    (env!("CARGO_PKG_VERSION").to_owned(), cluster)
+    (format!("{}, layout {LAYOUT}", env!("CARGO_PKG_VERSION")), cluster)
 }
 
 fn write(path: &Path, cluster: ClusterId, census: &KeptCensus) -> Result<(), StoreError> {

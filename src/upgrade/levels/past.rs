@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use strongroom_domain::audit::{self, Event as _};
 use strongroom_domain::compliance::rules::{FormerPolicy, StoredPolicy};
 use strongroom_domain::compliance::{self, ComplianceEvent};
+use strongroom_domain::computers::concerns::Concerns;
 use strongroom_domain::computers::devices::Sender;
 use strongroom_domain::computers::devices::enrolled::EnrolmentKeyRecord;
 use strongroom_domain::computers::past::{self, Fact, Users};
@@ -107,13 +108,20 @@ fn store_policies(state: &mut dyn State, records: &[AuditRecord], at: Timestamp)
 }
 
 /// Stores the past of a computer whose rows have just been converted.
-pub(super) fn store_facts(state: &mut dyn State, machine: &Computer) -> Result<(), StateError> {
+pub(super) fn store_facts(
+    state: &mut dyn State,
+    machine: &Computer,
+    now: Timestamp,
+) -> Result<(), StateError> {
     // The conversion has recorded its own changes, as if the old rows had been true at all times.
     past::delete(state, &machine.id)?;
     let Some(access) = computers::access(state, &machine.id)? else { return Ok(()) };
     let ends = access.assignments.iter().filter_map(|own| own.end.map(|(at, _)| at));
     for until in access.assignments.iter().map(|own| own.first).chain(ends).collect::<BTreeSet<_>>() {
         past::note(state, &machine.id, Fact::Users(users_before(&access, until)), until)?;
+    }
+    if let Some(concerns) = Concerns::read(state, &machine.id)?.filter(|all| all.dated() != *all) {
+        past::note(state, &machine.id, Fact::Concerns(Box::new(concerns.dated())), now)?;
     }
     // The time of a revocation is not stored, but the device had access at its last check-in.
     if access.sender.is_revoked

@@ -176,7 +176,16 @@ fn rows_of_compliance_keep_decoding() {
         dropped: Some(Timestamp(1)),
     };
     for (name, said) in [("row last-contact", Some(said)), ("row last-contact unreported", None)] {
-        check(name, &LastContact { machine: report().machine, at: Timestamp(8), said });
+        check(
+            name,
+            &LastContact {
+                machine: report().machine,
+                at: Timestamp(8),
+                said,
+                first_at: None,
+                unreported_days: Default::default(),
+            },
+        );
     }
     let exemption = Exemption {
         machine: report().machine,
@@ -252,7 +261,13 @@ fn the_row_of_an_unchanged_report_is_small() {
     let again = (1..=CONFIRMATIONS_MAX).map(told).collect();
     let (device, at) = (told(CONFIRMATIONS_MAX).at, told(CONFIRMATIONS_MAX).at);
     let said = LastReport { digest: [7; 32], device, at, run, again, ahead: None, dropped: None };
-    let row = LastContact { machine: report().machine, at, said: Some(said) };
+    let row = LastContact {
+        machine: report().machine,
+        at,
+        said: Some(said),
+        first_at: None,
+        unreported_days: Default::default(),
+    };
     let bytes = encode(&row).len();
     assert!(bytes <= 192, "{bytes} bytes");
 

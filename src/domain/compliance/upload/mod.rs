@@ -212,7 +212,7 @@ fn store(
         edit.as_ref().filter(|edit| edit.is_repeated).map(|_| computers::last_contact(context.state, id));
     match repeated.transpose()?.flatten() {
         Some(contact) => context.state.put(&LastContact { said: last, ..contact }),
-        None => basics::note_contact(context, id, last),
+        None => basics::note_contact(context, id, last)?,
     }
     edit.map(|edit| edit.finish(context)).transpose()?;
     Ok(outcomes)
@@ -298,7 +298,7 @@ fn confirm(context: &mut Context<'_>, contact: &Contact) -> Result<UploadOutcome
     }
     settle_confirmations(context, &contact.machine, &mut last)?;
     rotation::retire_by_report(context, &contact.machine, Some(&edit))?;
-    basics::note_contact(context, &contact.machine, Some(last));
+    basics::note_contact(context, &contact.machine, Some(last))?;
     edit.finish(context)?;
     accepted(context, &contact.machine, merged)
 }
@@ -326,7 +326,7 @@ fn settle_confirmations(
 pub(crate) fn join(context: &mut Context<'_>, from: &MachineId, into: &MachineId) -> Result<(), StateError> {
     let contacts =
         [computers::last_contact(context.state, from)?, computers::last_contact(context.state, into)?];
-    let last_contact = contacts.iter().flatten().map(|contact| contact.at).max();
+    let contact = contacts.into_iter().flatten().reduce(LastContact::joined);
     let changes = computers::compliance_changes(context.state, from)?;
     let mut stored = Vec::new();
     if let Some(ComplianceRecord { report, .. }) = computers::compliance(context.state, from)? {
@@ -346,8 +346,8 @@ pub(crate) fn join(context: &mut Context<'_>, from: &MachineId, into: &MachineId
         let writes = history.into_writes();
         write_history(context, into, writes);
     }
-    if let Some(at) = last_contact {
-        context.state.put(&LastContact { machine: into.clone(), at, said: last });
+    if let Some(contact) = contact {
+        context.state.put(&LastContact { machine: into.clone(), said: last, ..contact });
     }
     delete(context, from)
 }

@@ -123,13 +123,13 @@ impl AgentRecord {
     }
 
     /// The beginning and the end of the last finding `unusual-recovery`.
-    pub(crate) fn finding(&self) -> Option<std::ops::Range<Timestamp>> {
-        self.unusual_at.map(|since| since..Timestamp(since.0.saturating_add(UNUSUAL_FOR_MS)))
+    pub(crate) fn finding(&self) -> Option<(Timestamp, Timestamp)> {
+        self.unusual_at.map(|since| (since, Timestamp(since.0.saturating_add(UNUSUAL_FOR_MS))))
     }
 
     /// The beginning and the end of the finding `device-refused`.
-    pub(crate) fn refusal(&self) -> Option<std::ops::Range<Timestamp>> {
-        self.refused_at.map(|since| since..Timestamp(since.0.saturating_add(REFUSED_FOR_MS)))
+    pub(crate) fn refusal(&self) -> Option<(Timestamp, Timestamp)> {
+        self.refused_at.map(|since| (since, Timestamp(since.0.saturating_add(REFUSED_FOR_MS))))
     }
 
     /// Notes a change of which the device says that it was `age_ms` before `now`. An age is right even if the clock of the

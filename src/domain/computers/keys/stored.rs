@@ -11,6 +11,7 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, MachineId};
+use strongroom_values::key_state::KeyState;
 use strongroom_values::order::Order as _;
 
 use crate::computers::{Computer, change, lookup};
@@ -204,6 +205,9 @@ fn place(state: &mut dyn State, stored: StoredKey, is_archived: bool) -> Result<
         && key.sealed_package.is_none()
         && key.sealed.ciphertext.len() <= SEALED_IN_ROW_MAX_BYTES;
     let apart = change(state, &key.machine.clone(), |computer| {
+        if stored.key.state == KeyState::Disputed && !is_archived {
+            computer.disputed_keys.insert(stored.key.id);
+        }
         if may_be_in_row && !is_archived && computer.keys.len() < KEYS_IN_ROW_MAX {
             let at = computer.keys.partition_point(|other| other.key.id < stored.key.id);
             computer.keys.insert(at, stored);
@@ -220,6 +224,7 @@ fn take_out(state: &mut dyn State, index: &KeyIndex) -> Result<(), StateError> {
     // What is left of a damaged disk may have a key without its computer.
     let is_apart = !lookup::is_known(state, &index.machine)?
         || change(state, &index.machine, |computer| {
+            computer.disputed_keys.remove(&index.id);
             let is_apart = computer.keys.extract_if(.., |stored| stored.key.id == index.id).count() == 0;
             computer.keys_apart =
                 computer.keys_apart.saturating_sub(usize::from(is_apart && !index.is_archived));

@@ -6,7 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{MachineId, Timestamp};
+use strongroom_values::tally::DAY_MS;
 
+use super::days::Days;
+use super::history::HISTORY_MAX_DAYS;
 use super::record::credible_time;
 use super::{ComplianceChange, MachineReport, Merged, Moment, ReportTime};
 use crate::state::rows::row;
@@ -33,6 +36,55 @@ pub struct LastContact {
     pub at: Timestamp,
     /// The last report, if there is one.
     pub said: Option<LastReport>,
+    /// The time of the first contact; `None` if that was before release 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_at: Option<Timestamp>,
+    /// The earlier days with a contact that the history of reports does not show, such as the check-ins of a Mac.
+    #[serde(default, skip_serializing_if = "Days::is_empty")]
+    pub unreported_days: Days,
+}
+
+impl LastContact {
+    /// The row after a contact at the time `at`, which follows the one `before`.
+    pub(crate) fn after(
+        before: Option<Self>,
+        machine: MachineId,
+        at: Timestamp,
+        said: Option<LastReport>,
+    ) -> Self {
+        match before {
+            Some(before) => Self { at, said, ..before.followed_at(at) },
+            None => Self { machine, at, said, first_at: Some(at), unreported_days: Days::default() },
+        }
+    }
+
+    /// The contacts of two records of one computer.
+    pub(crate) fn joined(self, other: Self) -> Self {
+        let at = self.at.max(other.at);
+        let (mut own, other) = (self.followed_at(at), other.followed_at(at));
+        other.unreported_days.starts().for_each(|day| own.unreported_days.insert(day));
+        Self { at, first_at: own.first_at.min(other.first_at), ..own }
+    }
+
+    /// The last of the contacts without a report that had certainly happened by `at`.
+    pub(super) fn last_by(&self, at: Timestamp) -> Option<Timestamp> {
+        Some(self.at).filter(|last| *last <= at).or_else(|| self.unreported_days.last_over_by(at))
+    }
+
+    /// The times at which [`Self::last_by`] may change, in order.
+    pub(crate) fn times(&self) -> impl Iterator<Item = Timestamp> {
+        self.unreported_days.starts().chain([self.at])
+    }
+
+    /// Keeps the day of this contact, unless its report or the `next` contact is of that day.
+    fn followed_at(mut self, next: Timestamp) -> Self {
+        let is_that_day = |at: Timestamp| at.0 / DAY_MS == self.at.0 / DAY_MS;
+        if !is_that_day(next) && !self.said.as_ref().is_some_and(|said| is_that_day(said.at)) {
+            self.unreported_days.insert(self.at);
+            self.unreported_days.keep_from(Timestamp(next.0.saturating_sub(HISTORY_MAX_DAYS * DAY_MS)));
+        }
+        self
+    }
 }
 
 /// The last report of a machine, without its contents.

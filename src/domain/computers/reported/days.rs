@@ -19,6 +19,17 @@ impl Days {
         *self.0.entry(day / BLOCK_DAYS).or_default() |= 1 << (day % BLOCK_DAYS);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Removes the days that [`Self::last_over_by`] does not need for `at` or any later time.
+    pub(super) fn keep_from(&mut self, at: Timestamp) {
+        if let Some(first) = self.last_over_by(at) {
+            self.0 = self.0.split_off(&(first.0 / DAY_MS / BLOCK_DAYS));
+        }
+    }
+
     /// The start of each day, in order.
     pub(super) fn starts(&self) -> impl DoubleEndedIterator<Item = Timestamp> + '_ {
         self.0.iter().flat_map(|(block, bits)| {

@@ -26,7 +26,7 @@ pub struct StateAt {
     pub is_newest: bool,
     /// The last known contact by then.
     pub last_contact: Option<Timestamp>,
-    /// There never was a contact, then or since: the machine is known from imports alone.
+    /// There had been no contact by then: the machine was known from imports alone.
     pub never_contacted: bool,
 }
 
@@ -53,14 +53,14 @@ impl StateAt {
 
     /// The state at `at`, by the machine's changes of state, oldest first.
     pub fn then(changes: &[ComplianceChange], contact: Option<&LastContact>, at: Timestamp) -> Self {
-        let last_contact = contact.map(|contact| contact.at).filter(|last| *last <= at);
+        let last_contact = contact.and_then(|contact| contact.last_by(at));
         let last = contact.and_then(|contact| contact.said.as_ref());
         let around = around(changes, at);
         // Confirmations make a run too old before its row is deleted.
         let is_too_old = last.is_some_and(|last| is_too_old(around, last.at));
         let Some(run) = as_of(around, at).filter(|_| !is_too_old) else {
             let is_dropped = is_too_old || last.is_some_and(|last| last.dropped.is_some());
-            let never_contacted = contact.is_none();
+            let never_contacted = contact.is_none_or(|contact| contact.first_at > Some(at));
             return Self { is_dropped, last_contact, never_contacted, ..Self::default() };
         };
         let reported_at = run.last_report_by(at);
@@ -71,7 +71,7 @@ impl StateAt {
             told_later: !run.report_times().any(|time| time.is_known_by(at)),
             is_dropped: false,
             is_newest: last.is_some_and(|last| last.run == run.moment()),
-            last_contact: last_contact.or(reported_at),
+            last_contact: last_contact.max(reported_at),
             never_contacted: false,
         }
     }

@@ -124,7 +124,7 @@ fn confirm_key(
         true => audit_confirmation(context, &machine.id, key_id, replaced.clone())?,
         false => machine.rotation_owed_since,
     };
-    basics::note_contact(context, &machine.id, computers::last_report(context.state, &machine.id)?);
+    basics::note_contact(context, &machine.id, computers::last_report(context.state, &machine.id)?)?;
     let reply = KeyConfirmed { key_id, state, replaced, rotation_owed_since };
     edit.finish(context)?;
     if is_new {

@@ -154,7 +154,7 @@ fn times(bundle: &Bundle, now: Timestamp, rules: &ReportRules) -> Vec<u8> {
         let mark =
             mark_of(JudgedMachine::new(bundle, &query, rules).filter(JudgedMachine::is_counted).as_ref());
         if std::mem::replace(&mut last, mark) != mark {
-            text.extend([day, mark.0 as u32].map(u32::to_be_bytes).as_flattened());
+            text.extend(day.to_be_bytes().into_iter().chain(mark.0.to_be_bytes()));
         }
     }
     text
@@ -167,8 +167,8 @@ pub(super) fn due_at(times: &[u8]) -> Timestamp {
 
 /// Reads the text [`TextKind::Times`]: each day that ended with another mark than the day before, and that mark.
 pub(super) fn past_marks(times: &[u8]) -> impl Iterator<Item = (Day, Mark)> {
-    let changes = times.as_chunks().0.iter().skip(1).map(|bytes| u64::from_be_bytes(*bytes));
-    changes.map(|change| ((change >> u32::BITS) as Day, Mark((change as u32).into())))
+    let changes = times.get(size_of::<u64>()..).unwrap_or_default().as_chunks::<12>().0.iter();
+    changes.map(|&[a, b, c, d, mark @ ..]| (Day::from_be_bytes([a, b, c, d]), Mark(u64::from_be_bytes(mark))))
 }
 
 pub(super) fn day_of(at: Timestamp) -> Day {

@@ -8,21 +8,18 @@ use crate::compliance::Verdict;
 use crate::reports::census::BY_URGENCY;
 use crate::reports::{Condition, MachineFilter, MigrationStage};
 
-/// The findings that have the lowest bits: all but the two that lead [`BY_URGENCY`].
-const LOW_FINDINGS: &[FindingKind] = BY_URGENCY.split_at(2).1;
-const FIRST_STATUS: usize = LOW_FINDINGS.len();
+const FIRST_STATUS: usize = BY_URGENCY.len();
+/// So many of the first findings are equally urgent.
+const MOST_URGENT: u32 = 3;
 const FIRST_REASON: usize = FIRST_STATUS + Status::ALL.len();
-/// These two findings have high bits, because the marks of past days are kept in 32 bits, and no past day has one.
-const UNUSUAL_RECOVERY: u64 = 1 << u32::BITS;
-const DEVICE_REFUSED: u64 = UNUSUAL_RECOVERY << 1;
-/// The first of the bits for the stage of a migration. No past day has one either.
-const FIRST_STAGE: u64 = DEVICE_REFUSED << 1;
+/// The first of the bits for the stage of a migration. No past day has one.
+const FIRST_STAGE: u64 = 1 << (FIRST_REASON + ReasonKind::ALL.len());
 /// The first of the bits for conditions. They are known only for the present, and are the only bits of a retired machine.
 const FIRST_CONDITION: u64 = FIRST_STAGE << MigrationStage::ALL.len();
 const ANY_STATUS: u64 = ((1 << Status::ALL.len()) - 1) << FIRST_STATUS;
-const _: () = assert!(FIRST_REASON + ReasonKind::ALL.len() <= u32::BITS as usize);
+const _: () = assert!(FIRST_CONDITION.leading_zeros() as usize >= Condition::ALL.len());
 
-/// The lowest bits are the [`LOW_FINDINGS`], the most urgent first. The default is the mark of a machine that does not count.
+/// The lowest bits are the findings, the most urgent first. The default is the mark of a machine that does not count.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Mark(pub u64);
 
@@ -70,10 +67,8 @@ impl Mark {
     /// The smaller, the more urgent: by the worst finding, and then by status. Silence, the last finding, does not count: a
     /// machine in a drawer is less urgent than one that is not encrypted.
     pub fn urgency(self) -> u64 {
-        let finding = match self.0 & (UNUSUAL_RECOVERY | DEVICE_REFUSED) != 0 {
-            true => 0,
-            false => self.0.trailing_zeros().min(FIRST_STATUS as u32 - 1),
-        };
+        let finding =
+            self.0.trailing_zeros().clamp(MOST_URGENT - 1, FIRST_STATUS as u32 - 1) - (MOST_URGENT - 1);
         let status = match () {
             () if self.is(Status::Compliant) => 3,
             () if self.is(Status::NonCompliant) => 0,
@@ -122,11 +117,7 @@ fn any(bits: impl Iterator<Item = u64>) -> u64 {
 }
 
 fn finding_bit(kind: FindingKind) -> u64 {
-    match kind {
-        FindingKind::UnusualRecovery => UNUSUAL_RECOVERY,
-        FindingKind::DeviceRefused => DEVICE_REFUSED,
-        kind => 1 << LOW_FINDINGS.iter().take_while(|other| **other != kind).count(),
-    }
+    1 << BY_URGENCY.iter().take_while(|other| **other != kind).count()
 }
 
 fn stage_bit(stage: MigrationStage) -> u64 {

@@ -26,7 +26,7 @@ use crate::trail::AuditRecord;
 /// Most records read for one page.
 pub const PAGE_RECORDS_MAX: u64 = 256;
 
-/// The number of an event's variant. It is read without the event's fields.
+/// The name of an event's variant. It is read without the event's fields.
 #[derive(PartialEq)]
 struct EventName(SmolStr);
 

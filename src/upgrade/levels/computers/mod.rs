@@ -147,7 +147,7 @@ impl Upgrade {
             remove_key(state, stored.key.id)?;
             add_key(state, stored, false)?;
         }
-        super::past::store_facts(state, machine)?;
+        super::past::store_facts(state, machine, self.at)?;
         Ok(assignments)
     }
 

@@ -11,7 +11,7 @@ use strongroom_domain::corrections::Correction;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::{Bundle, Cell, MachineFilter, MachineQuery, ReportBuilder};
 use strongroom_domain::state::Table;
-use strongroom_values::words::{Cipher, ReasonKind, Status};
+use strongroom_values::words::{Cipher, FindingKind, ReasonKind, Status};
 
 use super::*;
 
@@ -30,7 +30,7 @@ const POLICIES: [&str; 5] = [
     r#"{"stale_days": 3, "groups": [{"group": "lab", "minimum_cipher": {"os": "xts-aes-256"}}]}"#,
     r#"{"minimum_cipher": {"os": "xts-aes-256"}, "groups": [{"group": "lab", "grace_days": 9}]}"#,
 ];
-/// The columns that must be the same later. The others describe the newest report, or are findings.
+/// The columns that must be the same later. The others describe the newest report.
 const COMPARED: [&str; 9] = [
     "machine",
     "status",
@@ -101,7 +101,12 @@ impl Fleet {
         let lines = bundles.iter().filter_map(|bundle| MachineLine::judge_any(bundle, query, &rules));
         let lives = lines.map(|line| {
             let day = line.reported_at.map(|at| at.0 / DAY_MS);
-            format!("{} lost={} retired={} reported={day:?}", line.machine, line.is_lost, line.is_retired)
+            let MachineLine { machine, is_lost, is_retired, findings, .. } = line;
+            let findings = findings
+                .into_iter()
+                .map(|own| (own.kind, own.volume, own.key_id, own.since.map(|at| at.0 / DAY_MS)));
+            let findings = Vec::from_iter(findings);
+            format!("{machine} lost={is_lost} retired={is_retired} reported={day:?} {findings:?}")
         });
         [MachineFilter::default(), of_group]
             .into_iter()
@@ -155,6 +160,30 @@ impl Fleet {
             15 => Action::Correct(Correction::Retire { machine, reason: "sold".to_owned() }),
             16 | 17 => Action::Correct(Correction::Reactivate { machine }),
             18 if choice == 0 => Action::Enrolment(EnrolmentAction::RevokeDevice { machine }),
+            19 | 20 => return drop(self.try_to(&caller(Role::HelpdeskAdvanced, "hana"), reveal(key))),
+            21 => {
+                let new = u128::from(self.now.0) << 8 | key;
+                self.try_to(&agent, Action::EscrowPending(self.key(&name, "", new, None)));
+                return drop(
+                    self.try_to(&agent, Action::ConfirmKey(ConfirmKey { machine, key_id: key_id(new) })),
+                );
+            }
+            22 => {
+                let other = Escrow { key_id: key_id(key), ..self.key(&name, "", 100 + key, None) };
+                return drop(self.try_to(&agent, Action::Escrow(other)));
+            }
+            23 => {
+                let keys = computers::recent_keys_of(&self.replica.state, &machine).unwrap();
+                let Some(disputed) = keys.iter().find(|own| own.key.state == KeyState::Disputed) else {
+                    return;
+                };
+                Action::Correct(Correction::WithdrawKey { key_id: disputed.key.id, reason: String::new() })
+            }
+            24 => {
+                return drop(
+                    self.try_to(&self_named(&name, 9), Action::Escrow(self.key(&name, "", 200 + key, None))),
+                );
+            }
             _ => return,
         };
         self.try_to(&officer(), action);
@@ -175,7 +204,7 @@ impl Fleet {
 proptest! {
     #[test]
     fn the_report_of_a_past_day_equals_the_one_made_on_that_day(
-        days in prop::collection::vec(prop::collection::vec((0..19_u8, 1..3_u8, 0..12_usize), 0..5), 2..40),
+        days in prop::collection::vec(prop::collection::vec((0..25_u8, 1..3_u8, 0..12_usize), 0..5), 2..40),
     ) {
         let (mut fleet, mut made) = (Fleet::with_enrolled(2), Vec::new());
         fleet.set_policy(GROUPS[0]);
@@ -215,6 +244,56 @@ proptest! {
         }
         Follower::default().check(&fleet.replica.state, fleet.now, &Vec::from_iter(1..40));
     }
+}
+
+#[test]
+fn the_findings_of_a_day_stay_after_they_are_settled_and_the_computer_is_renamed() {
+    let (mut fleet, agent) = (Fleet::with_enrolled(1), self_named("PC-1", 1));
+    let mut days = vec![fleet.end_day()];
+    for _ in 0..2 {
+        fleet.play((19, 1, 0));
+        fleet.wait(1);
+        fleet.report_cipher(&agent, &[], 1, Cipher::XtsAes128);
+    }
+    fleet.play((22, 1, 0));
+    days.push(fleet.end_day());
+    fleet.wait(20);
+    fleet.report_cipher(&agent, &[], 1, Cipher::XtsAes128);
+    days.push(fleet.end_day());
+    fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("PC-7") });
+    days.push(fleet.end_day());
+    fleet.play((23, 7, 0));
+    fleet.rotate(&agent, 2);
+    fleet.report_cipher(&agent, &[], 2, Cipher::XtsAes128);
+
+    let kinds = |past| Vec::from_iter(fleet.only_line(past).findings.iter().map(|own| own.kind.to_string()));
+    let overdue = vec!["rotation-overdue", "key-disputed"];
+    assert_eq!(
+        Vec::from_iter(days.into_iter().map(Some).chain([None]).map(kinds)),
+        [vec![], vec!["key-disputed", "unusual-recovery"], overdue.clone(), overdue, vec![]]
+    );
+    Follower::default().check(&fleet.replica.state, fleet.now, &Vec::from_iter(1..30));
+}
+
+#[test]
+fn a_computer_that_sends_no_reports_was_silent_on_the_days_on_which_it_was_called_so() {
+    let (mut fleet, mut made) = (Fleet::new(), Vec::new());
+    fleet.set_compliance(r#"{"stale_days": 2}"#).unwrap();
+    fleet.import("PC-1", &[(1, None, None)]);
+    let is_silent =
+        |line: MachineLine| line.findings.iter().any(|own| own.kind == FindingKind::MachineSilent);
+    for day in 0..16 {
+        if [4, 5, 10, 15].contains(&day) {
+            fleet.escrow(&named("PC-1"), 10 + day, None);
+        }
+        fleet.now = fleet.end_day();
+        made.push((fleet.now, is_silent(fleet.only_line(None))));
+        fleet.now.0 += 1;
+    }
+    let silent_days = Vec::from_iter((0..16).filter(|day| made[*day].1));
+    assert_eq!(silent_days, [2, 3, 7, 8, 9, 12, 13, 14]);
+    assert!(made.into_iter().all(|(end, was_silent)| is_silent(fleet.only_line(Some(end))) == was_silent));
+    Follower::default().check(&fleet.replica.state, fleet.now, &Vec::from_iter(1..=16));
 }
 
 #[test]
