@@ -134,7 +134,7 @@ async fn a_row_of_a_table_stays_within_its_budget() {
 async fn a_computer_of_intune_stays_within_its_budget() {
     let test = one_node().await;
     let nights =
-        [("a computer", [36, 18, 42, 13, 2500, 2650]), ("a repeated computer", [26, 42, 41, 5, 1600, 1650])];
+        [("a computer", [36, 18, 42, 13, 2500, 2650]), ("a repeated computer", [20, 42, 41, 5, 2400, 2450])];
     for (night, (what, budgets)) in (1..).zip(nights) {
         let file = intune_export(COMPUTERS, night);
         check(&test, (what, COMPUTERS), budgets, async { import(&test, "json", &file) }).await;

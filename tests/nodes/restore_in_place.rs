@@ -169,6 +169,10 @@ async fn audit_of(test: &TestCluster, node: NodeId) -> (ClusterId, Vec<AuditEven
 #[ignore = "slow"]
 async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
     let mut test = cluster_of(&[1, 2, 3], 5).await;
+    // One person reads every key at every node, which is more than a new cluster allows in a day.
+    let policy = test.dir.path().join("policy.json");
+    std::fs::write(&policy, r#"{"limits": {"person_per_day": 200}}"#).expect("written");
+    document(&test.strongroom("officer", &[1], &["policy", "set", policy.to_str().expect("text")]));
     let acknowledged = escrow(&test, &ALL, 1, 20).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
     let before = test.client("operator", &[1]).status().await.expect("status").cluster;

@@ -5,7 +5,6 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, Timestamp, VolumeId};
-
 use strongroom_values::words::FindingKind;
 
 use super::verdict::{Evidence, is_longer_than};

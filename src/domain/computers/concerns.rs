@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{DeviceId, KeyId, MachineId, Timestamp};
-
 use strongroom_values::words::FindingKind;
 
 use super::devices::agent_record::AgentRecord;
@@ -96,7 +95,7 @@ impl Concerns {
         Ok(Some(concerns))
     }
 
-    /// Only a rotation that is due. The releases before 0.5.0 kept no date of any other concern.
+    /// Only a rotation that is due. The releases before 0.5.0 knew the other concerns only for the present.
     #[must_use]
     pub fn dated(&self) -> Self {
         Self { rotation_owed_since: self.rotation_owed_since, ..Self::default() }

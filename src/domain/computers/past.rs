@@ -260,16 +260,11 @@ pub(crate) fn replace_inventory(
 
 /// Gives `into` the losses of `from`, which is merged into it, its exemptions if `into` has none, and its facts of the time
 /// before `into` was known. Its reports of that time are judged by those.
-pub(crate) fn join(
-    state: &mut dyn State,
-    (from, concerns): (&Computer, &Concerns),
-    into: &Computer,
-) -> Result<(), StateError> {
+pub(crate) fn join(state: &mut dyn State, from: &Computer, into: &Computer) -> Result<(), StateError> {
     let has_exemption = state.shared::<Exemption>(&into.id.row_key())?.is_some();
     let (mut past, until) = (MachinePast::read(state, &from.id)?, into.first_seen);
     let mut last = Vec::new();
-    let facts = reported_facts(from).into_iter().chain([Fact::Concerns(Box::new(concerns.clone()))]);
-    for present in facts.filter(|_| from.first_seen < until) {
+    for present in if from.first_seen < until { reported_facts(from) } else { Vec::new() } {
         let kind = present.kind();
         let just_before = Timestamp(until.0 - 1);
         let fact = past.at(kind, Some(just_before)).map_or(Some(present), |row| row.fact.clone());
@@ -281,6 +276,29 @@ pub(crate) fn join(
         kind => row.until < until && last.iter().any(|last| last.kind == kind),
     });
     past.0.extend(last);
+    past.store_for(state, &into.id);
+    Ok(())
+}
+
+/// Gives `into` the former and the `present` concerns of `from`, which is merged into it at the time `now`. If both have had
+/// some, those of `into` count from the time at which it was known.
+pub(crate) fn join_concerns(
+    state: &mut dyn State,
+    (from, present): (&Computer, &Concerns),
+    into: &Computer,
+    now: Timestamp,
+) -> Result<(), StateError> {
+    let rows_of =
+        |id| state.rows(&FormerFact::prefix(id, FactKind::Concerns), None, usize::MAX).map(MachinePast);
+    let (mut past, own) = (rows_of(&from.id)?, rows_of(&into.id)?);
+    let until = if own.0.is_empty() { now } else { into.first_seen };
+    if from.first_seen >= until || (past.0.is_empty() && *present == Concerns::default()) {
+        return Ok(());
+    }
+    let last = past.at(FactKind::Concerns, Some(Timestamp(until.0 - 1)));
+    let fact = last.map_or_else(|| Some(Fact::Concerns(Box::new(present.clone()))), |row| row.fact.clone());
+    past.0.retain(|row| row.until < until);
+    past.0.push(FormerFact { machine: into.id.clone(), kind: FactKind::Concerns, until, fact });
     past.store_for(state, &into.id);
     Ok(())
 }

@@ -67,7 +67,8 @@ pub(crate) fn purge(context: &mut Context<'_>, machine: &Computer, all_keys: boo
         ))
         .into());
     }
-    if !all_keys && let Some((old, new)) = access.keys_not_known_as_one_computers(&keys) {
+    let unjoined = access.keys_not_known_as_one_computers(&keys);
+    if !all_keys && let Some((old, new)) = unjoined {
         return Err(Refusal::Conflict(format!(
             "{id} was not purged, because nothing shows that its keys {old} and {new} are of one computer. It may have been \
              reinstalled, or another computer may have the same name. Review the keys with `strongroom machine show {id}`, \
@@ -83,6 +84,14 @@ pub(crate) fn purge(context: &mut Context<'_>, machine: &Computer, all_keys: boo
     }
     let action = ControlledAction::of(context, RequestedAction::Purge, Some(id));
     if let Some(consent) = action.consent(context)? {
+        // A request in the queue does not show these keys to its approver.
+        if unjoined.is_some() && consent.second.person() != by.person() {
+            return Err(Refusal::Conflict(format!(
+                "{id} was not purged, because its keys may be those of two computers, which an approval does not cover. The \
+                 second officer must review them too, and run `strongroom machine purge {id} --all-keys`"
+            ))
+            .into());
+        }
         hand_over_ids(context, id)?;
         delete(context, machine, consent.first())?;
         return Ok(consent.use_up(context)?);

@@ -17,7 +17,7 @@ use crate::computers::keys::batch;
 use crate::computers::life::{self, RetiredBy};
 use crate::computers::names::aliases;
 use crate::computers::users::guard::UsersBefore;
-use crate::computers::{self, access_of, basics, change_key, key_of, need, recent_keys_of};
+use crate::computers::{self, Access, access_of, basics, change_key, key_of, need, recent_keys_of};
 use crate::context::{ApplyError, Context};
 use crate::filing::claims;
 use crate::filing::refile::{self, Verdict};
@@ -275,7 +275,8 @@ fn undo_machine(context: &mut Context<'_>, import: RequestId, id: &MachineId) ->
     }
     edit.access.imports.undo(import);
     edit.access.object_keys.retain(|pair| pair.import != import);
-    edit.access.objects.retain(|object| object.import != import);
+    let Access { objects, object_keys, .. } = &mut edit.access;
+    objects.retain(|own| own.import != import || object_keys.iter().any(|pair| pair.object == own.id));
     let after = users(&edit);
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
         context.audit(TieEvent::UsersRestored { machine: id.clone(), users: after, import });

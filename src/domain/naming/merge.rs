@@ -163,7 +163,8 @@ fn join_rest(
     may_reactivate: bool,
 ) -> Result<(), StateError> {
     let target = computers::required(context.state, into)?;
-    past::join(context.state, (from, concerns), &target)?;
+    past::join(context.state, from, &target)?;
+    past::join_concerns(context.state, (from, concerns), &target, context.at)?;
     let domain = computers::names::domain_of(context.state, &from.id)?;
     let mut edit = AccessEdit::without_caller(context, into)?;
     let mut from_record = from.access.clone();
@@ -181,6 +182,7 @@ fn join_rest(
         life::commands::end_retirement(context, &mut edit, false);
     }
     edit.access.absorb(from_record);
+    edit.access.drop_contested_ties(context.state)?;
     let assignments_before = edit.access.assignments.clone();
     edit.access.assignments.bound();
     keep::keep_with_machine(context, &mut edit.access, &assignments_before)?;

@@ -14,7 +14,6 @@ use crate::compliance::policy::asks_for_pin;
 use crate::compliance::rules::{PolicyInForce, ReportRules};
 use crate::compliance::verdict::verdict_without_facts;
 use crate::compliance::{self, CompliancePolicy, Evidence, Finding, KeyFacts, Reason, Verdict};
-
 use crate::computers::devices::agent_record::OtherReport;
 use crate::computers::exemption::{Exemption, ExemptionGrant};
 use crate::computers::past::Users;

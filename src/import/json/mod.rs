@@ -360,7 +360,7 @@ impl<R: Read> FormatRows for JsonRows<R> {
     }
 
     fn enrolled_at(&self, device: &str) -> Option<Timestamp> {
-        self.machines.machine(device).ok()??.enrolled_at
+        self.machines.machine(&device.to_ascii_lowercase()).ok()??.enrolled_at
     }
 
     fn device_notes(&self, device: &str) -> DeviceNotes {

@@ -7,7 +7,6 @@ use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::callers::reason::{EndCause, Reason};
 use strongroom_domain::computers::Access;
-
 use strongroom_domain::salvage::Change;
 use strongroom_domain::state::Table;
 use strongroom_domain::state::keyed::KeyedRow;

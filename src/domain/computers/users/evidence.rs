@@ -174,8 +174,10 @@ pub(crate) fn apply_row(
         is_new_key: key.is_some_and(|(_, is_new)| is_new),
     };
     edit.note_imported_row(context, &row)?;
+    let is_kept = edit.audit_or_revert_user_changes(context)?;
+    // An object contests ties even while its own users wait for approval.
     if notes.object.is_some() {
         edit.access.drop_contested_ties(context.state)?;
     }
-    edit.audit_or_revert_user_changes(context)
+    Ok(is_kept)
 }

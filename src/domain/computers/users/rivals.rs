@@ -9,9 +9,11 @@ use strongroom_values::deposit::RowNotes;
 use strongroom_values::ids::{RequestId, Timestamp};
 use uuid::Uuid;
 
+use crate::callers::reason::EndCause;
 use crate::computers::Access;
 use crate::state::{Rows, StateError};
 use crate::ties::account::Account;
+use crate::ties::assignments::Assignment;
 use crate::ties::drives::DriveKey;
 
 /// Most objects that a computer remembers. The oldest is forgotten first.
@@ -76,7 +78,7 @@ impl Access {
     }
 
     /// Takes back the ties of objects that have become [contested](Self::is_contested).
-    pub(super) fn drop_contested_ties(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
+    pub(crate) fn drop_contested_ties(&mut self, rows: &dyn Rows) -> Result<(), StateError> {
         if self.objects.len() < 2 {
             return Ok(());
         }
@@ -120,7 +122,10 @@ impl Access {
     fn names(&self, object: Uuid, account: &Account) -> bool {
         let named =
             || self.assignments.iter().filter(|own| own.source.is_object(Some(object)) && !own.is_undone());
-        let has_current = named().any(|own| own.end.is_none());
-        named().any(|own| (own.end.is_none() || !has_current) && account.is(own))
+        // A current assignment comes after all that have ended.
+        let end = |own: &Assignment| own.end.map_or(Timestamp(u64::MAX), |(at, _)| at);
+        let is_replaced = |own: &Assignment| matches!(own.end, Some((_, EndCause::NewerImport)));
+        let last = named().map(end).max();
+        named().any(|own| Some(end(own)) == last && !is_replaced(own) && account.is(own))
     }
 }

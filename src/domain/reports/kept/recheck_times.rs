@@ -11,7 +11,6 @@ use crate::compliance::rules::Periods;
 use crate::computers::Computer;
 use crate::computers::concerns::Concerns;
 use crate::computers::exemption::Exemption;
-
 use crate::computers::past::{Fact, FactKind, FormerFact};
 use crate::computers::reported::{ComplianceChange, LastContact};
 use crate::reports::Bundle;
@@ -37,6 +36,7 @@ pub(super) fn recheck_times(bundle: &Bundle, rules: &ReportRules) -> Vec<Timesta
 
     times.extend(access.life.retirements.iter().flat_map(|old| [old.since].into_iter().chain(old.until)));
 
+    times.extend(access.life.loss.iter().map(|loss| loss.at));
     times.extend(rules.revoked_keys.revoked_at(access.sender));
     for FormerFact { kind, until, fact, .. } in &past.0 {
         times.extend((*kind != FactKind::Users).then_some(*until));
@@ -46,6 +46,7 @@ pub(super) fn recheck_times(bundle: &Bundle, rules: &ReportRules) -> Vec<Timesta
             Some(Fact::Doubt(doubt)) => times.extend([doubt.since].into_iter().chain(doubt.until)),
             Some(Fact::OtherReports(others)) => times.extend(others.iter().map(|other| other.at)),
             Some(Fact::Exemption(exemption)) => add_times_of_exemption(exemption, &mut times),
+            Some(Fact::Loss(loss)) => times.push(loss.at),
             Some(Fact::Retirement(old)) => times.extend([old.since].into_iter().chain(old.until)),
             _ => {}
         }
@@ -57,7 +58,6 @@ pub(super) fn recheck_times(bundle: &Bundle, rules: &ReportRules) -> Vec<Timesta
 fn add_ends_of_periods(bundle: &Bundle, periods: Periods, times: &mut Vec<Timestamp>) {
     let Bundle { machine, contact, changes, past, .. } = bundle;
     let Computer { report: compliance, agent, .. } = machine;
-
     let stale = |at| longer_than(at, periods.stale_days);
     let first_seen = machine.first_seen;
 

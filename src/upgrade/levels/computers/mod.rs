@@ -114,6 +114,7 @@ impl Upgrade {
         }
         self.note_keys_in_use(state, &computer, &evidence, &keys)?;
         computer.object_keys = ties::object_keys(state, &pasts)?;
+        computer.objects = ties::objects(&computer.object_keys, &keys, self.at);
         let records = Records {
             rows: state,
             upgrade: self,

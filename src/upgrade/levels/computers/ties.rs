@@ -3,10 +3,12 @@
 //! The old rules are gone, and nobody may get a key that they refused. So whatever one of them could have objected to
 //! prevents the tie. That costs an officer's confirmation, or three days of sign-ins.
 
+use std::collections::BTreeMap;
+
 use strongroom_domain::callers::reason::EndCause;
 use strongroom_domain::computers::access::{OBJECT_KEYS_MAX, ObjectKey};
 use strongroom_domain::computers::devices::TrustLevel;
-use strongroom_domain::computers::{self, Access, key_of};
+use strongroom_domain::computers::{self, Access, ListedObject, key_of};
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::import_log::undos::lost_undo;
 use strongroom_domain::keys::past::KeyPast;
@@ -57,6 +59,17 @@ pub(super) fn object_keys(
     }
     pairs.truncate(OBJECT_KEYS_MAX);
     Ok(pairs)
+}
+
+/// The objects of `pairs`. Each has existed since the date of its oldest key, or else since `now`.
+pub(super) fn objects(pairs: &[ObjectKey], keys: &[StoredKey], now: Timestamp) -> Vec<ListedObject> {
+    let mut objects = BTreeMap::new();
+    for &ObjectKey { key, object: id, import } in pairs {
+        let since = keys.iter().find(|own| own.key.id == key).and_then(|own| own.made_at).unwrap_or(now);
+        let object = objects.entry(id).or_insert(ListedObject { id, import, since, is_retired: false });
+        object.since = object.since.min(since);
+    }
+    objects.into_values().collect()
 }
 
 /// Whether an old release has doubted that `key` is its computer's.

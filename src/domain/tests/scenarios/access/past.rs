@@ -297,6 +297,23 @@ fn a_computer_that_sends_no_reports_was_silent_on_the_days_on_which_it_was_calle
 }
 
 #[test]
+fn a_merge_into_an_older_record_keeps_the_findings_of_earlier_days() {
+    let mut fleet = Fleet::new();
+    fleet.import("PC-2", &[(2, None, None)]);
+    fleet.end_day();
+    fleet.escrow(&named("PC-1"), 1, None);
+    let before = fleet.end_day();
+    fleet.play((19, 1, 0));
+    fleet.wait(20);
+    let overdue = fleet.end_day();
+    fleet.rotate(&named("PC-1"), 3);
+    fleet.correct(Correction::Merge { machine: id("PC-1"), into: id("PC-2") });
+    let is_overdue =
+        |past| fleet.only_line(past).findings.iter().any(|own| own.kind == FindingKind::RotationOverdue);
+    assert_eq!([Some(before), Some(overdue), None].map(is_overdue), [false, true, false]);
+}
+
+#[test]
 fn a_relaxed_policy_does_not_make_an_earlier_day_compliant() {
     let mut fleet = Fleet::with_enrolled(1);
     let lax_day = fleet.end_day();

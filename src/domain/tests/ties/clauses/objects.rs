@@ -105,3 +105,15 @@ fn the_next_owner_is_tied_once_the_key_of_the_new_object_arrives() {
     cluster.import([old, key(&cluster, 2, 0).object(8).user(BEN)]);
     assert_eq!([ADA, BEN].map(|person| cluster.keys_of(person)), [vec![], vec![2]]);
 }
+
+#[test]
+fn a_former_user_stays_contested_after_the_next_one_has_gone() {
+    let mut cluster = Cluster::new();
+    let stale = key(&cluster, 1, 9).object(7).user(ADA);
+    cluster.import([stale.clone(), Row::list(PC, &[ADA]).object(8)]);
+    assert_eq!(cluster.keys_of(ADA), [1]);
+    cluster.import([Row::list(PC, &[BEN]).object(8)]);
+    assert!(cluster.remove_user(PC, BEN));
+    cluster.import([stale]);
+    assert_eq!(cluster.keys_of(ADA), NOTHING);
+}

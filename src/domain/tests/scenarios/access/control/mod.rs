@@ -245,6 +245,19 @@ fn with_the_control_off_commands_answer_as_released_and_wait_in_the_same_queue()
 }
 
 #[test]
+fn a_grant_does_not_cover_keys_that_may_be_of_two_computers() {
+    let mut fleet = Fleet::staffed();
+    fleet.import("PC-1", &[(9, None, None)]);
+    fleet.retire_pcs(1);
+    let purge = || correct(Correction::Purge { machine: id("PC-1"), all_keys: true });
+    fleet.does(&ann(), purge());
+    fleet.does(&bob(), grant(fleet.queue()[0].id));
+    fleet.is_refused(&ann(), purge(), "second officer must review them too");
+    fleet.does(&bob(), purge());
+    assert_eq!([1, 9].map(|key| fleet.has_key(key)), [false; 2]);
+}
+
+#[test]
 fn a_revoked_officer_is_not_one_of_two_even_with_the_control_off() {
     let mut fleet = Fleet::staffed();
     fleet.retire_pcs(1);
