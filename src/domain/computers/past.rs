@@ -280,19 +280,21 @@ pub(crate) fn join(state: &mut dyn State, from: &Computer, into: &Computer) -> R
     Ok(())
 }
 
-/// Gives `into` the former and the `present` concerns of `from`, which is merged into it at the time `now`. If both have had
-/// some, those of `into` count from the time at which it was known.
+/// Gives `into` the concerns that `from` has had, which is merged into it at the time `now`. Each comes with its concerns just
+/// before the merge. If `into` has ever had some, its own count from the time at which it was known.
 pub(crate) fn join_concerns(
     state: &mut dyn State,
     (from, present): (&Computer, &Concerns),
-    into: &Computer,
+    (into, own_present): (&Computer, &Concerns),
     now: Timestamp,
 ) -> Result<(), StateError> {
     let rows_of =
         |id| state.rows(&FormerFact::prefix(id, FactKind::Concerns), None, usize::MAX).map(MachinePast);
-    let (mut past, own) = (rows_of(&from.id)?, rows_of(&into.id)?);
-    let until = if own.0.is_empty() { now } else { into.first_seen };
-    if from.first_seen >= until || (past.0.is_empty() && *present == Concerns::default()) {
+    let had_none =
+        |past: &MachinePast, present: &Concerns| past.0.is_empty() && *present == Concerns::default();
+    let (mut past, into_had_none) = (rows_of(&from.id)?, had_none(&rows_of(&into.id)?, own_present));
+    let until = if into_had_none { now } else { into.first_seen };
+    if from.first_seen >= until || (into_had_none && had_none(&past, present)) {
         return Ok(());
     }
     let last = past.at(FactKind::Concerns, Some(Timestamp(until.0 - 1)));

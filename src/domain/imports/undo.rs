@@ -276,7 +276,16 @@ fn undo_machine(context: &mut Context<'_>, import: RequestId, id: &MachineId) ->
     edit.access.imports.undo(import);
     edit.access.object_keys.retain(|pair| pair.import != import);
     let Access { objects, object_keys, .. } = &mut edit.access;
-    objects.retain(|own| own.import != import || object_keys.iter().any(|pair| pair.object == own.id));
+    objects.retain_mut(|own| {
+        // An object that another import has listed with a key now rests on that one.
+        if own.import == import
+            && let Some(pair) = object_keys.iter().find(|pair| pair.object == own.id)
+        {
+            own.import = pair.import;
+        }
+        own.import != import
+    });
+    edit.access.drop_contested_ties(context.state)?;
     let after = users(&edit);
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
         context.audit(TieEvent::UsersRestored { machine: id.clone(), users: after, import });

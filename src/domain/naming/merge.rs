@@ -66,8 +66,9 @@ fn move_all(
 ) -> Result<(), ApplyError> {
     batch::flush(context, from)?;
     batch::flush(context, into)?;
-    let (keys, concerns) =
-        (next_keys(context, from)?, Concerns::read(context.state, from)?.unwrap_or_default());
+    let keys = next_keys(context, from)?;
+    let [concerns, into_concerns] = [from, into].map(|id| Concerns::read(context.state, id));
+    let (concerns, into_concerns) = (concerns?.unwrap_or_default(), into_concerns?.unwrap_or_default());
     if !keys.is_empty() {
         let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
         let (moved, from_record) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
@@ -102,7 +103,7 @@ fn move_all(
     join_rest(
         context,
         (&*computers::required(context.state, from)?, &concerns),
-        into,
+        (into, &into_concerns),
         is_rename || keeps_name,
     )?;
     if is_rename {
@@ -159,12 +160,12 @@ fn next_keys(context: &Context<'_>, machine: &MachineId) -> Result<Vec<KeyRecord
 fn join_rest(
     context: &mut Context<'_>,
     (from, concerns): (&Computer, &Concerns),
-    into: &MachineId,
+    (into, into_concerns): (&MachineId, &Concerns),
     may_reactivate: bool,
 ) -> Result<(), StateError> {
     let target = computers::required(context.state, into)?;
     past::join(context.state, from, &target)?;
-    past::join_concerns(context.state, (from, concerns), &target, context.at)?;
+    past::join_concerns(context.state, (from, concerns), (&target, into_concerns), context.at)?;
     let domain = computers::names::domain_of(context.state, &from.id)?;
     let mut edit = AccessEdit::without_caller(context, into)?;
     let mut from_record = from.access.clone();

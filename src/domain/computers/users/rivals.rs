@@ -24,7 +24,7 @@ const OBJECTS_MAX: usize = 32;
 pub struct ListedObject {
     /// The source's ID for the computer.
     pub id: Uuid,
-    /// The first import that has listed it. Undoing that forgets the object, until it is listed again.
+    /// The first import that has listed it. Undoing that forgets the object, unless it has a key of another import.
     pub import: RequestId,
     /// It has existed since this time at the latest.
     pub since: Timestamp,

@@ -314,6 +314,26 @@ fn a_merge_into_an_older_record_keeps_the_findings_of_earlier_days() {
 }
 
 #[test]
+fn a_merge_neither_erases_nor_backdates_a_finding_that_a_record_has_had_from_the_start() {
+    for was_revealed in [false, true] {
+        let mut fleet = Fleet::new();
+        fleet.escrow(&named("PC-1"), 1, None);
+        if was_revealed {
+            fleet.play((19, 1, 0));
+        }
+        let before = fleet.end_day();
+        let rival = Escrow { key_id: key_id(1), ..fleet.key("PC-2", "", 101, None) };
+        fleet.try_to(&named("PC-2"), Action::Escrow(rival));
+        let disputed = fleet.end_day();
+        fleet.correct(Correction::Merge { machine: id("PC-1"), into: id("PC-2") });
+        let is_disputed = |past| {
+            fleet.only_line(Some(past)).findings.iter().any(|own| own.kind == FindingKind::KeyDisputed)
+        };
+        assert_eq!([before, disputed].map(is_disputed), [false, true], "revealed: {was_revealed}");
+    }
+}
+
+#[test]
 fn a_relaxed_policy_does_not_make_an_earlier_day_compliant() {
     let mut fleet = Fleet::with_enrolled(1);
     let lax_day = fleet.end_day();

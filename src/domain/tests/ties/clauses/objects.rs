@@ -117,3 +117,27 @@ fn a_former_user_stays_contested_after_the_next_one_has_gone() {
     cluster.import([stale]);
     assert_eq!(cluster.keys_of(ADA), NOTHING);
 }
+
+#[test]
+fn an_undo_takes_back_a_tie_that_its_import_had_left_uncontested() {
+    let mut cluster = Cluster::new();
+    cluster.import([Row::list(PC, &[BEN]).object(8)]);
+    let wrong = cluster.import([Row::list(PC, &[ADA]).object(8)]);
+    cluster.import([key(&cluster, 1, 9).object(7).user(ADA)]);
+    assert_eq!(cluster.keys_of(ADA), [1]);
+    cluster.undo(wrong, &[]);
+    assert_eq!(cluster.keys_of(ADA), NOTHING);
+}
+
+#[test]
+fn an_object_contests_nothing_once_all_its_imports_are_undone() {
+    let mut cluster = Cluster::new();
+    let real = key(&cluster, 1, 90).object(7).user(ADA);
+    cluster.import([real.clone()]);
+    let wrong = [2, 3].map(|number| (cluster.import([key(&cluster, number, 9).object(8)]), number));
+    for (import, number) in wrong {
+        cluster.undo(import, &[number]);
+    }
+    cluster.import([real]);
+    assert_eq!(cluster.keys_of(ADA), [1]);
+}
