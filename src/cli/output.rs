@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::ValueEnum;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use serde::Serialize;
+use serde::ser::{Error as _, Serialize, Serializer};
 use strongroom_protocol::proto;
 use strongroom_values::ids::{Identity, Role, Timestamp};
 use strongroom_values::secrets::check_is_none;
@@ -28,6 +28,15 @@ pub enum OutputFormat {
     Json,
 }
 
+/// Serialises its content with sorted keys. That takes ten times its memory meanwhile, so wrap each item of a long list.
+pub struct Sorted<T>(pub T);
+
+impl<T: Serialize> Serialize for Sorted<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serde_json::to_value(&self.0).map_err(S::Error::custom)?.serialize(serializer)
+    }
+}
+
 /// Prints results, notes and failures.
 #[derive(Debug, Clone, Copy)]
 pub struct Printer {
@@ -47,24 +56,14 @@ impl Printer {
 
     /// Prints a result: `document` as JSON with sorted keys, or `text` for people.
     pub fn result(self, document: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
-        let sorted =
-            || serde_json::to_value(document).and_then(|document| serde_json::to_string_pretty(&document));
-        self.print(sorted, text)
+        self.record(&Sorted(document), text)
     }
 
     /// As [`Printer::result`], with the keys of `document` in the order of its fields.
     pub fn record(self, document: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
-        self.print(|| serde_json::to_string_pretty(document), text)
-    }
-
-    fn print(
-        self,
-        json: impl FnOnce() -> serde_json::Result<String>,
-        text: impl FnOnce() -> String,
-    ) -> Result<(), Failure> {
         match self.format {
             OutputFormat::Json => {
-                let encoded = json();
+                let encoded = serde_json::to_string_pretty(document);
                 line(&encoded.map_err(|error| {
                     Failure::failed(format!(
                         "cannot format the result as JSON: {error}. Try again without --output json"

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use futures_util::{StreamExt as _, stream};
-use serde_json::json;
+use serde::Serialize;
 use strongroom_client::{Client, ClientError};
 use strongroom_lists::computer_list::{ListedComputer, Place, Purpose, TargetColumn};
 use strongroom_protocol::proto::{ChangeMachineRequest, MachineFacts};
@@ -14,12 +14,12 @@ use uuid::Uuid;
 use super::list::read;
 use super::text::print;
 use crate::failure::approval_of;
-use crate::output::{counted, table, term};
+use crate::output::{Sorted, counted, table, term};
 use crate::user::unknown_warning;
 use crate::{Exit, Failure, OutputFormat, Printer};
 
-/// Machines that are changed at once.
-const AT_ONCE: usize = 8;
+/// Machines that are changed at once. The leader commits the changes that arrive together in one log entry.
+const AT_ONCE: usize = 64;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Machines {
@@ -44,6 +44,16 @@ struct Waiting {
     machines: Vec<String>,
     /// The newest id of each request. Only a very long list, or one that is decided while it grows, has several.
     requests: Vec<Uuid>,
+}
+
+/// The JSON output for a list. Its fields are in alphabetical order, as in all results.
+#[derive(Serialize)]
+struct Document<'a> {
+    dry_run: bool,
+    machines: Vec<Sorted<&'a MachineFacts>>,
+    refused: usize,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    waiting: &'a [String],
 }
 
 impl Machines {
@@ -121,16 +131,16 @@ impl Machines {
         }
         let refused = count - changed.len() - waiting.machines.len();
         let before = if dry_run { "dry run: nothing was changed\n\n" } else { "" };
-        let machines = Vec::from_iter(changed.iter().map(|(machine, _)| machine));
-        let mut document = json!({ "dry_run": dry_run, "machines": machines, "refused": refused });
-        if !waiting.machines.is_empty() {
-            document["waiting"] = json!(waiting.machines);
-        }
-        printer.result(&document, || {
+        let machines = changed.iter().map(|(machine, _)| Sorted(machine)).collect();
+        printer.record(&Document { dry_run, machines, refused, waiting: &waiting.machines }, || {
             format!("{before}{}", outcomes(&request.change, &changed, &waiting.machines))
         })?;
         warning.inspect(|warning| printer.note(warning));
         match waiting.failure(count, refused) {
+            // A grant does not show these keys to the approver, and so does not cover them.
+            Some(failure) if request.all_keys => {
+                Err(failure.with_hint("ask a second officer to review the keys, and to run the same command"))
+            }
             Some(failure) => Err(failure),
             None if refused == 0 => Ok(()),
             None => Err(Failure::failed(format!(
