@@ -22,10 +22,10 @@ use strongroom_testing::{TestCluster, plan, program};
 
 /// The large fleet has so many times the computers.
 const TIMES: u64 = 10;
-/// The pages of an auditor, and how often each is timed.
+/// The pages of an auditor, and how often each is timed. The computer is the second of the fleet.
 const PAGES: [(&str, &str); 4] = [
-    ("a computer's page", "/computer?name=PC-00077"),
-    ("the audit trail of a computer", "/audit?machine=PC-00077"),
+    ("a computer's page", "/computer?name=PC-6180339"),
+    ("the audit trail of a computer", "/audit?machine=PC-6180339"),
     ("the audit trail of reveals", "/audit?event=keys-shown"),
     ("the migration page", "/computers/migration"),
 ];

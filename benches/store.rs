@@ -5,6 +5,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use strongroom_benches::machines;
 use strongroom_domain::callers::source::RecordedSource;
 use strongroom_domain::computers;
 use strongroom_domain::dispatch::{Action, Command};
@@ -111,13 +112,13 @@ fn escrow(number: u64) -> Command {
     let escrow = Escrow {
         key_id: key_id(number),
         key_id_given: true,
-        machine: format!("PC-{number:07}").parse().expect("a machine"),
+        machine: machines::id(number).parse().expect("a machine"),
         volume: "C:".parse().expect("a volume"),
         kind: SecretKind::BitlockerPassword,
         sealed: Sealed { key_version: 1, nonce: [3; 12], ciphertext: vec![4; 71] },
         sealed_package: None,
         fingerprint: Fingerprint(fingerprint),
-        user: Some(format!(r"CORP\user{number}").parse().expect("a user")),
+        user: Some(format!(r"CORP\{}", machines::account(number)).parse().expect("a user")),
     };
     command(number, Role::Importer, Action::Escrow(escrow))
 }

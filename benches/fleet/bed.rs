@@ -61,12 +61,20 @@ impl Bed {
         let mut size = Size { machines, reported: running::now_ms() - BEFORE_MS };
         if dir.join(LOADED).exists() {
             let kept: Value = serde_json::from_slice(&fs::read(&mark).map_err(failed)?).unwrap_or_default();
+            if kept["sample"] != crate::machines::id(1) {
+                return Err(format!(
+                    "the machines in {} have other names; use an empty directory",
+                    dir.display()
+                ));
+            }
             let reported = kept["reported"].as_u64().filter(|_| kept["machines"] == machines);
             size.reported = reported.ok_or_else(|| {
                 format!("{} has {} machines, not {machines}", dir.display(), kept["machines"])
             })?;
         } else {
-            let text = json!({"machines": machines, "reported": size.reported}).to_string();
+            let text =
+                json!({"machines": machines, "reported": size.reported, "sample": crate::machines::id(1)})
+                    .to_string();
             fs::write(&mark, text).map_err(failed)?;
         }
         // Remains of a run that was killed.

@@ -81,8 +81,9 @@ impl<'a> Beside<'a> {
         println!(
             "\n| question | answer | turns | ours ms | PostgreSQL ms | ours to it |\n|---|--:|--:|--:|--:|--:|"
         );
+        let peer = self.postgres.version();
         let mut add = |what: &str, [ours, theirs]: Medians| {
-            headline.compare(what, Unit::Milliseconds, ours, [("PostgreSQL", theirs)]);
+            headline.compare(what, Unit::Milliseconds, ours, [(peer, theirs)]);
         };
         let summary = self.prepare(questions::SUMMARY).await;
         if arguments.has(Part::Summary) {

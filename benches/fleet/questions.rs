@@ -2,7 +2,7 @@
 
 use strongroom_domain::reports::kept::needle::fold;
 
-use crate::machines::{account, name};
+use crate::machines::{account, name, number};
 use crate::sample::serial;
 use crate::tables::NO_FINDING;
 use crate::visitor::Visitor;
@@ -56,7 +56,7 @@ pub async fn pages(auditor: &mut Visitor, machines: u64) -> Vec<Question> {
     let has = |status: &str| format!("status = '{status}' AND reported_at >= cutoff()");
     let named = |pattern: &str| format!("(id ILIKE '{pattern}' OR name ILIKE '{pattern}')");
     let (after, last) = auditor.middle("name", machines).await;
-    let (number, user) = (format!("{:07}", one_of(machines)), account(one_of(machines)));
+    let (number, user) = (number(one_of(machines)), account(one_of(machines)));
     vec![
         first_page(),
         page(

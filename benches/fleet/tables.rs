@@ -23,7 +23,7 @@ pub const SETTINGS: &str = "shared_buffers = 512MB\nwork_mem = 32MB\nmaintenance
 /// The urgency of a machine without a finding; the others are less.
 pub const NO_FINDING: u8 = 11;
 /// Machines in one message of a COPY.
-const CHUNK: u64 = 1_000;
+const CHUNK: usize = 1_000;
 /// NULL in the text format of COPY.
 const NULL: &str = r"\N";
 const MACHINE: &str = "machine (last_contact, reported_at, state_since, status, urgency, keys_in_escrow, id, name, \
@@ -68,13 +68,15 @@ pub async fn report(client: &Client, n: u64, at: u64) {
     client.batch_execute(&statement).await.expect("stored");
 }
 
-/// Fills a table with the rows of each machine.
+/// Fills a table with the rows of each machine, in the order of their ids, as Strongroom stores them.
 async fn copy(client: &Client, table: &str, size: Size, rows: impl Fn(u64) -> Vec<String>) {
     let sink = client.copy_in(&format!("COPY {table} FROM STDIN (FREEZE)")).await.expect("it begins");
     let mut sink = std::pin::pin!(sink);
-    for first in (0..size.machines).step_by(CHUNK as usize) {
+    let mut numbers = Vec::from_iter(0..size.machines);
+    numbers.sort_by_cached_key(|n| id(*n));
+    for chunk in numbers.chunks(CHUNK) {
         let mut text = String::new();
-        for row in (first..size.machines.min(first + CHUNK)).flat_map(&rows) {
+        for row in chunk.iter().copied().flat_map(&rows) {
             let _ = writeln!(text, "{row}");
         }
         sink.send(Cursor::new(text)).await.expect("sent");

@@ -55,7 +55,7 @@ impl Echo {
         let mut clients = Vec::new();
         for _ in 0..count {
             let channel = channel(&self.tls, &self.address).await.expect("connected");
-            clients.push(EchoClient { channel, bytes: vec![7; payload::bytes()] });
+            clients.push(EchoClient { channel, bytes: vec![7; *payload::REQUEST_BYTES] });
         }
         clients
     }

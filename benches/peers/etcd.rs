@@ -1,5 +1,5 @@
-//! Three nodes of etcd with its default settings and TLS on all ports. Each request of a client puts a new
-//! key.
+//! Three nodes of etcd with TLS on all ports. The settings are the defaults, except that gRPC has a port of its own, where a
+//! put is cheapest, and that the database may grow.
 //!
 //! The few fields that are needed of its protocol are numbered as in etcd's API documentation.
 
@@ -14,29 +14,33 @@ use tonic::transport::Channel;
 
 use crate::echo::unary;
 use crate::load::Client;
-use crate::payload;
+use crate::payload::{self, Case, Records};
 use crate::process::{Process, command, free_ports, run};
 use crate::trust::{Trust, channel};
 
 /// How to install it.
-pub const INSTALL: &str =
-    "apt-get install --no-install-recommends etcd-server (and stop the service that starts)";
+pub const INSTALL: &str = "put etcd 3.5.8 or later into the search path";
+/// The option that takes HTTP off the port of gRPC.
+const HTTP_URLS: &str = "--listen-client-http-urls";
+/// The default of 2 GiB does not hold the records of a million escrows.
+const QUOTA_BYTES: u64 = 8 << 30;
 
 const NAMES: [&str; 3] = ["node1", "node2", "node3"];
 const PUT: &str = "/etcdserverpb.KV/Put";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 /// Most puts in a transaction, by default.
-const TXN_PUTS: u64 = 128;
+const TXN_PUTS: usize = 128;
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// A running cluster; it ends when dropped.
 pub struct Etcd {
+    pub case: Case,
     version: String,
     nodes: Vec<Node>,
     /// Positions of the nodes, the leader's first.
     order: Vec<usize>,
     tls: Tls,
-    puts: Arc<AtomicU64>,
+    writes: Arc<AtomicU64>,
     _dir: TempDir,
 }
 
@@ -53,11 +57,22 @@ struct PutRequest {
     value: Vec<u8>,
 }
 
-impl PutRequest {
-    fn number(n: u64) -> Self {
+/// The puts of write number `n`.
+fn puts(case: Case, n: u64) -> Vec<PutRequest> {
+    let put = |key: String, value: &[u8]| PutRequest { key: key.into(), value: value.to_vec() };
+    if case == Case::SmallWrite {
         let (key, value) = payload::key_and_value(n);
-        Self { key: key.into(), value }
+        return vec![PutRequest { key: key.into(), value }];
     }
+    let Records { key_id, computer, user, fingerprint, sequence } = Records::of(n);
+    vec![
+        put(format!("k/{key_id}"), Records::KEY),
+        put(format!("c/{computer}"), Records::COMPUTER),
+        put(format!("a/{sequence:012}"), Records::AUDIT),
+        put(format!("ck/{computer}/{key_id}"), &[]),
+        put(format!("uc/{user}/{computer}"), &[]),
+        PutRequest { key: [b"f/", &*fingerprint].concat(), value: key_id.into() },
+    ]
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -72,7 +87,7 @@ struct RequestOp {
     request_put: PutRequest,
 }
 
-/// Its fields are not needed.
+/// The answer to a put or a transaction. Its fields are not needed.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutResponse {}
 
@@ -95,27 +110,33 @@ struct ResponseHeader {
 
 impl Etcd {
     /// Starts a cluster of `program`.
-    pub async fn start(program: &Path, trust: &Trust, dir: TempDir) -> Self {
+    pub async fn start(program: &Path, case: Case, trust: &Trust, dir: TempDir) -> Self {
         let program = program.canonicalize().expect("an etcd program");
         let mut asked = command(&program, None);
         asked.arg("--version");
         let version = run(asked).await.lines().next().unwrap_or_default().replace(" Version:", "");
 
+        let mut help = command(&program, None);
+        let help = help.arg("--help").output().await.expect("it has run before");
+        let has_fast_port =
+            [help.stdout, help.stderr].iter().any(|text| String::from_utf8_lossy(text).contains(HTTP_URLS));
+        assert!(has_fast_port, "{version} lacks {HTTP_URLS}, without which it is slower: {INSTALL}");
+
         trust.write(&dir.path().join("tls"));
-        let ports: [u16; 6] = free_ports();
-        let (clients, peers) = ports.split_at(3);
+        let ports: [u16; 9] = free_ports();
+        let (ports, _) = ports.as_chunks::<3>();
         let members: Vec<_> =
-            NAMES.iter().zip(peers).map(|(name, port)| format!("{name}={}", url(*port))).collect();
+            NAMES.iter().zip(ports).map(|(name, [_, _, peer])| format!("{name}={}", url(*peer))).collect();
         let mut nodes = Vec::new();
-        for (name, (client, peer)) in NAMES.into_iter().zip(clients.iter().zip(peers)) {
+        for (name, ports @ [client, ..]) in NAMES.into_iter().zip(ports) {
             let mut server = command(&program, None);
-            server.current_dir(dir.path()).args(arguments(name, &members.join(","), *client, *peer));
+            server.current_dir(dir.path()).args(arguments(name, &members.join(","), *ports));
             let process = Process::spawn(server, dir.path().join(format!("{name}.log")));
             nodes.push(Node { process, client_address: format!("127.0.0.1:{client}") });
         }
         let tls = trust.tls(FileNames::CLIENT);
         let order = order(&mut nodes, &tls).await;
-        Self { version, nodes, order, tls, puts: Arc::default(), _dir: dir }
+        Self { case, version, nodes, order, tls, writes: Arc::default(), _dir: dir }
     }
 
     pub fn version(&self) -> &str {
@@ -131,29 +152,20 @@ impl Etcd {
         let mut clients = Vec::new();
         for node in self.order.iter().cycle().take(count) {
             let channel = channel(&self.tls, &self.nodes[*node].client_address).await.expect("connected");
-            clients.push(EtcdClient { channel, puts: self.puts.clone() });
+            clients.push(EtcdClient { channel, case: self.case, writes: self.writes.clone() });
         }
         clients
     }
 
-    /// Puts keys until there are so many.
+    /// Writes in large transactions until it holds so many keys.
     pub async fn fill(&self, keys: u64) {
-        let fill = async |EtcdClient { channel, puts }| {
-            while puts.load(Ordering::Relaxed) < keys {
-                let first = puts.fetch_add(TXN_PUTS, Ordering::Relaxed);
-                let success = (first..first + TXN_PUTS)
-                    .map(|n| RequestOp { request_put: PutRequest::number(n) })
-                    .collect();
-                let PutResponse {} = unary(&channel, TXN, TxnRequest { success }).await.expect("put");
+        let at_once = TXN_PUTS / puts(self.case, 0).len();
+        let fill = async |client: EtcdClient| {
+            while self.writes.load(Ordering::Relaxed) < keys {
+                client.send((0..at_once).flat_map(|_| client.next_puts()).collect()).await.expect("put");
             }
         };
         futures_util::future::join_all(self.clients(16).await.into_iter().map(fill)).await;
-    }
-
-    pub async fn stop(&mut self) {
-        for node in &mut self.nodes {
-            node.process.stop().await;
-        }
     }
 }
 
@@ -162,8 +174,8 @@ fn url(port: u16) -> String {
 }
 
 /// The command line of a node.
-fn arguments(name: &str, members: &str, client: u16, peer: u16) -> Vec<String> {
-    let (client, peer) = (url(client), url(peer));
+fn arguments(name: &str, members: &str, ports: [u16; 3]) -> Vec<String> {
+    let [client, http, peer] = ports.map(url);
     let tls = ["", "peer-"].iter().flat_map(|prefix| {
         [
             format!("--{prefix}cert-file=tls/node.crt"),
@@ -177,6 +189,8 @@ fn arguments(name: &str, members: &str, client: u16, peer: u16) -> Vec<String> {
         format!("--data-dir={name}"),
         format!("--listen-client-urls={client}"),
         format!("--advertise-client-urls={client}"),
+        format!("{HTTP_URLS}={http}"),
+        format!("--quota-backend-bytes={QUOTA_BYTES}"),
         format!("--listen-peer-urls={peer}"),
         format!("--initial-advertise-peer-urls={peer}"),
         format!("--initial-cluster={members}"),
@@ -211,13 +225,29 @@ async fn status(tls: &Tls, address: &str) -> Option<(u64, u64)> {
 
 pub struct EtcdClient {
     channel: Channel,
-    puts: Arc<AtomicU64>,
+    case: Case,
+    writes: Arc<AtomicU64>,
+}
+
+impl EtcdClient {
+    fn next_puts(&self) -> Vec<PutRequest> {
+        puts(self.case, self.writes.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Sends one put as it is, and several in a transaction.
+    async fn send(&self, puts: Vec<PutRequest>) -> Result<PutResponse, String> {
+        match <[PutRequest; 1]>::try_from(puts) {
+            Ok([put]) => unary(&self.channel, PUT, put).await,
+            Err(puts) => {
+                let success = puts.into_iter().map(|request_put| RequestOp { request_put }).collect();
+                unary(&self.channel, TXN, TxnRequest { success }).await
+            }
+        }
+    }
 }
 
 impl Client for EtcdClient {
     async fn request(&mut self) -> Result<(), String> {
-        let put = PutRequest::number(self.puts.fetch_add(1, Ordering::Relaxed));
-        let PutResponse {} = unary(&self.channel, PUT, put).await?;
-        Ok(())
+        self.send(self.next_puts()).await.map(drop)
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Three nodes of ours, three of etcd, and PostgreSQL with two standbys, one of which must have each commit
 //! on disk, run on one disk with real fsync and mutual TLS. They are driven in turn with the same closed
-//! loop: each client has its own connection, and sends its next write when the last one is answered. Two
+//! loop: each client has its own connection, and sends its next write when the last one is answered. etcd and
+//! PostgreSQL each run two cases: one small write, and the records that an escrow stores. Two
 //! lower bounds stand beside them: one writer that appends the same bytes with `fdatasync`, and a gRPC server
 //! over mutual TLS that only echoes. Then visits of devices, lookups, reveals, bulk imports, restarts, failovers
 //! and snapshots under load are measured for ours alone. `README.md` beside this file has the method.
@@ -25,7 +26,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
-use figures::Figures;
+use disk::Disk;
+use figures::{Figures, OURS};
 use headline::{Headline, Unit};
 use strongroom_benches::{
     disk, figures, headline, keys, load, machines, meter, ours, payload, postgres, process, restart, round,
@@ -33,7 +35,7 @@ use strongroom_benches::{
 };
 use strongroom_testing as common;
 use systems::Systems;
-use table::Table;
+use table::{Entrant, Setting, Table};
 
 /// The allocator of the program, so that the load and the echo are not slower than necessary.
 #[global_allocator]
@@ -42,24 +44,19 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Strongroom beside etcd and PostgreSQL.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Number of rounds; medians are printed.
+    /// Number of rounds.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
     rounds: u64,
     /// Duration of each measurement.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// The rates of writes include the work that a system does after the last answer.
-    #[arg(long)]
-    with_put_off: bool,
+
     /// Numbers of concurrent clients, up to 2,560.
-    #[arg(long, default_value = "1,64,256,640,2560", value_delimiter = ',', value_parser = clients)]
+    #[arg(long, default_value = "1,64,256", value_delimiter = ',', value_parser = clients)]
     clients: Vec<usize>,
-    /// Fills every system with so many keys, and compares again with 64 and 256 clients.
-    #[arg(long, default_value = "300000,1000000", value_delimiter = ',')]
+    /// Sizes of the compared clusters before their first round, in keys. With 0, every round has new clusters.
+    #[arg(long, default_value = "0,200000", value_delimiter = ',')]
     keys: Vec<u64>,
-    /// Another etcd program, beside the one in the search path.
-    #[arg(long, value_name = "PROGRAM")]
-    etcd: Vec<PathBuf>,
     /// Another build of Strongroom, which takes turns with this one.
     #[arg(long, value_name = "PROGRAM")]
     against: Vec<PathBuf>,
@@ -82,10 +79,8 @@ struct Arguments {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Writes with each number of `--clients`.
+    /// Writes, with each number of `--keys` and of `--clients`.
     Writes,
-    /// Writes over each number of `--keys`.
-    Filled,
     /// etcd takes part in the writes.
     Etcd,
     /// PostgreSQL takes part in the writes.
@@ -120,31 +115,25 @@ fn clients(text: &str) -> Result<usize, String> {
 #[tokio::main]
 async fn main() {
     let arguments = Arguments::parse();
-    let disk = disk::Disk::of(&std::env::temp_dir());
+    let disk = Disk::of(&std::env::temp_dir());
     let mut headline =
         Headline::new(arguments.figures.clone(), "Durable writes to three nodes".to_owned(), disk.machine());
     println!("{}", disk.machine());
-    println!("{} rounds of {} s; {}\n", arguments.rounds, arguments.seconds, payload::description());
-
-    let mut systems = Systems::start(disk, &arguments).await;
-    let mut table = Table::default();
+    println!("{OURS}: {}", common::program().display());
+    println!("{} rounds of {} s", arguments.rounds, arguments.seconds);
     if arguments.has(Part::Writes) {
-        compare(&systems, &arguments, 0, &arguments.clients, &mut table).await;
+        println!("an escrow request and a small write have {} bytes", *payload::REQUEST_BYTES);
+        systems::show_skipped(&arguments);
+        let table = Box::pin(compare(&disk, &arguments)).await;
+        table.show();
+        table.add_to(&mut headline);
     }
-    let mut devices = None;
-    if arguments.has(Part::Devices) {
-        devices = Box::pin(ours_alone::enrolled_devices(&systems.ours(), &arguments)).await;
-    }
-    if arguments.has(Part::Visits) || arguments.has(Part::Reads) {
-        ours_alone::requests(&systems.ours(), &arguments).await;
-    }
-    for keys in arguments.keys.iter().filter(|_| arguments.has(Part::Filled)) {
-        systems.fill(*keys).await;
-        compare(&systems, &arguments, *keys, &[64, 256], &mut table).await;
-    }
-    table.show();
-    table.add_to(&mut headline);
-    if let Some(Figures { rate, .. }) = devices {
+    println!();
+
+    let mut builds = systems::builds(&disk, &arguments).await;
+    if arguments.has(Part::Devices)
+        && let Some(Figures { rate, .. }) = Box::pin(ours_alone::enrolled_devices(&builds, &arguments)).await
+    {
         headline.add(
             "escrows of enrolled devices, 64 at a time, each with its TLS handshake",
             Unit::PerSecond,
@@ -152,34 +141,39 @@ async fn main() {
         );
     }
     headline.write();
-    systems.stop_others().await;
+    if arguments.has(Part::Visits) || arguments.has(Part::Reads) {
+        ours_alone::requests(&builds, &arguments).await;
+    }
 
     if arguments.has(Part::Operations) {
-        let (ours, disk) = systems.into_ours();
-        ours_alone::operations(ours, &arguments).await;
+        builds.truncate(1);
+        ours_alone::operations(builds.remove(0), &arguments).await;
         ours_alone::snapshots_under_load(&disk, arguments.machines).await;
     }
 }
 
-/// Drives all systems in turn. Each holds at least `keys` keys.
-async fn compare(systems: &Systems, arguments: &Arguments, keys: u64, clients: &[usize], table: &mut Table) {
-    for clients in clients.iter().copied() {
-        for round in 1..=arguments.rounds {
-            let mut note = |name: &str, mut run: load::Run| {
-                if arguments.with_put_off {
-                    run.took += run.put_off;
+/// Drives all systems in turn, in every setting.
+async fn compare(disk: &Disk, arguments: &Arguments) -> Table {
+    let mut table = Table::default();
+    let with_clients =
+        |keys| arguments.clients.iter().map(move |clients| Setting { keys, clients: *clients });
+    for setting @ Setting { keys, clients } in arguments.keys.iter().copied().flat_map(with_clients) {
+        // One round leaves tens of thousands of keys, so a cluster is new only once.
+        let (starts, rounds) = if keys == 0 { (arguments.rounds, 1) } else { (1, arguments.rounds) };
+        for _ in 0..starts {
+            let systems = Systems::start(disk, arguments, keys).await;
+            for _ in 0..rounds {
+                if clients == 1 && arguments.has(Part::Bounds) {
+                    systems.rest().await;
+                    table.note(setting, Entrant::alone("fdatasync"), disk.sync(arguments.time()).await);
                 }
-                let figures = Figures::of(&run);
-                eprintln!("round {round}, {clients} clients, {name}: {:.0} a second", figures.rate);
-                table.note((keys, clients), name, figures);
-            };
-            if clients == 1 && arguments.has(Part::Bounds) {
-                note("fdatasync", systems.disk().sync(arguments.time()).await);
+                for system in &systems.0 {
+                    systems.rest().await;
+                    table.note(setting, system.entrant(), system.run(clients, arguments.time(), disk).await);
+                }
             }
-            for system in systems.all().iter().filter(|system| keys == 0 || system.stores()) {
-                systems.rest().await;
-                note(system.name(), system.run(clients, arguments.time(), systems.disk()).await);
-            }
+            systems.stop().await;
         }
     }
+    table
 }

@@ -49,7 +49,7 @@ enum Request {
 }
 
 /// Measures and prints the requests that other systems do not have. The builds take turns.
-pub async fn requests(builds: &[&Ours], arguments: &Arguments) {
+pub async fn requests(builds: &[Ours], arguments: &Arguments) {
     show_heading();
     let all = [
         (Part::Visits, Request::Visit(Visit::First), "visits, full handshake"),
@@ -72,15 +72,12 @@ pub async fn requests(builds: &[&Ours], arguments: &Arguments) {
 }
 
 /// Measures and prints the first escrows of enrolled devices. Returns the figures of the first build.
-pub async fn enrolled_devices(builds: &[&Ours], arguments: &Arguments) -> Option<Figures> {
+pub async fn enrolled_devices(builds: &[Ours], arguments: &Arguments) -> Option<Figures> {
     let mut runs = vec![Vec::new(); builds.len()];
     for _ in 0..arguments.rounds {
         for (ours, runs) in builds.iter().zip(&mut runs) {
-            let mut run = devices::first_escrows(ours, arguments.devices, CLIENTS).await;
-            if arguments.with_put_off {
-                run.took += run.put_off;
-            }
-            runs.push(Figures::of(&run));
+            let run = devices::first_escrows(ours, arguments.devices, CLIENTS).await;
+            runs.push(Figures::of(&run.with_put_off()));
         }
     }
     show_heading();

@@ -10,12 +10,18 @@ use crate::inserts::Inserts;
 use crate::load::{Run, closed_loop};
 use crate::meter::Meter;
 use crate::ours::Ours;
+use crate::payload::Case;
 use crate::postgres;
 use crate::process::installed;
+use crate::table::Entrant;
 use crate::trust::Trust;
-use crate::{Arguments, Part};
+use crate::{Arguments, Part, common};
 
-/// One of the systems.
+/// A new node begins its first check of all keys within this time. In an empty cluster that ends at once, and the next is hours away.
+/// In a full one it would run during the turns of the other systems.
+const FIRST_KEY_CHECK: Duration = Duration::from_secs(6);
+
+/// One of the systems. etcd and PostgreSQL have a cluster for each [`Case`], so that neither case pays for the other's data.
 pub enum System {
     Echo(Echo),
     Etcd(Etcd),
@@ -23,115 +29,76 @@ pub enum System {
     Postgres(Inserts),
 }
 
-/// The installed systems, all running.
-pub struct Systems {
-    disk: Disk,
-    all: Vec<System>,
+/// The systems that take part, all running.
+pub struct Systems(pub Vec<System>);
+
+/// Starts a new cluster of each build of ours, the measured one first.
+pub async fn builds(disk: &Disk, arguments: &Arguments) -> Vec<Ours> {
+    let mut all = vec![Ours::start(OURS, common::program(), disk.directory(), "").await];
+    for program in &arguments.against {
+        all.push(Ours::start(&program.display().to_string(), program.clone(), disk.directory(), "").await);
+    }
+    tokio::time::sleep(FIRST_KEY_CHECK).await;
+    all
+}
+
+/// Says which of the wanted systems are missing.
+pub fn show_skipped(arguments: &Arguments) {
+    if arguments.has(Part::Etcd) && installed("etcd").is_none() {
+        println!("etcd: SKIPPED, it is not installed: {}", etcd::INSTALL);
+    }
+    if arguments.has(Part::Postgres) && !postgres::is_installed() {
+        println!("PostgreSQL: SKIPPED, it is not installed: {}", postgres::INSTALL);
+    }
 }
 
 impl Systems {
-    /// Starts the systems and prints their versions.
-    pub async fn start(disk: Disk, arguments: &Arguments) -> Self {
+    /// Starts new clusters, and fills each with so many keys.
+    pub async fn start(disk: &Disk, arguments: &Arguments, keys: u64) -> Self {
         let trust = Trust::new(disk.directory());
-        println!("{OURS}: {}", crate::common::program().display());
-        let mut all =
-            vec![System::Ours(Ours::start(OURS, crate::common::program(), disk.directory(), "").await)];
-        for program in &arguments.against {
-            let name = program.display().to_string();
-            all.push(System::Ours(Ours::start(&name, program.clone(), disk.directory(), "").await));
-        }
-        if arguments.has(Part::Etcd) {
-            if installed("etcd").is_none() {
-                println!("etcd: SKIPPED, it is not installed: {}", etcd::INSTALL);
+        let mut all = Vec::from_iter(builds(disk, arguments).await.into_iter().map(System::Ours));
+        for case in Case::ALL {
+            if let Some(program) = installed("etcd").filter(|_| arguments.has(Part::Etcd)) {
+                all.push(System::Etcd(Etcd::start(&program, case, &trust, disk.directory()).await));
             }
-            for program in installed("etcd").iter().chain(&arguments.etcd) {
-                all.push(System::Etcd(Etcd::start(program, &trust, disk.directory()).await));
+            if arguments.has(Part::Postgres) {
+                all.extend(Inserts::start(case, &trust, disk.directory()).await.map(System::Postgres));
             }
         }
-        if arguments.has(Part::Postgres) {
-            match Inserts::start(&trust, disk.directory()).await {
-                Some(inserts) => {
-                    println!("{}", inserts.postgres.version());
-                    all.push(System::Postgres(inserts));
-                }
-                None => println!("PostgreSQL: SKIPPED, it is not installed: {}", postgres::INSTALL),
-            }
-        }
-        if arguments.has(Part::Bounds) {
+        if keys == 0 && arguments.has(Part::Bounds) {
             all.push(System::Echo(Echo::start(&trust).await));
         }
-        println!();
-        Self { disk, all }
-    }
-
-    pub fn all(&self) -> &[System] {
-        &self.all
-    }
-
-    pub fn disk(&self) -> &Disk {
-        &self.disk
-    }
-
-    /// The builds of ours, the measured one first.
-    pub fn ours(&self) -> Vec<&Ours> {
-        self.all
-            .iter()
-            .filter_map(|system| if let System::Ours(ours) = system { Some(ours) } else { None })
-            .collect()
-    }
-
-    /// Brings every system to at least so many keys, in bulk.
-    pub async fn fill(&self, keys: u64) {
-        for system in &self.all {
-            eprintln!("filling {} with {keys} keys", system.name());
-            match system {
-                System::Echo(_) => {}
-                System::Etcd(etcd) => etcd.fill(keys).await,
-                System::Ours(ours) => ours.fill(keys).await,
-                System::Postgres(inserts) => inserts.fill(keys).await,
-            }
+        for system in all.iter().filter(|_| keys > 0) {
+            eprintln!("filling {} with {keys} keys", system.entrant());
+            system.fill(keys).await;
         }
+        Self(all)
     }
 
     /// Waits until no system is busy with work from an earlier turn, which would slow down the next one.
     pub async fn rest(&self) {
-        Meter::new(self.all.iter().flat_map(System::pids).collect(), None).rest().await;
+        Meter::new(self.0.iter().flat_map(System::pids).collect(), None).rest().await;
     }
 
-    /// Stops all systems but ours.
-    pub async fn stop_others(&mut self) {
-        for system in self.all.extract_if(.., |system| !matches!(system, System::Ours(_))) {
-            match system {
-                System::Etcd(mut etcd) => etcd.stop().await,
-                System::Postgres(inserts) => drop(inserts.postgres.stop().await),
-                System::Echo(_) | System::Ours(_) => {}
+    /// Stops the systems, and removes their data.
+    pub async fn stop(self) {
+        for system in self.0 {
+            // A primary that is killed leaves its shared memory behind.
+            if let System::Postgres(inserts) = system {
+                inserts.postgres.stop().await;
             }
         }
-    }
-
-    /// Ours, and the disk.
-    pub fn into_ours(self) -> (Ours, Disk) {
-        let ours = self.all.into_iter().find_map(|system| match system {
-            System::Ours(ours) => Some(ours),
-            _ => None,
-        });
-        (ours.expect("started first"), self.disk)
     }
 }
 
 impl System {
-    pub fn name(&self) -> &str {
+    pub fn entrant(&self) -> Entrant {
         match self {
-            Self::Echo(_) => "gRPC echo",
-            Self::Etcd(etcd) => etcd.version(),
-            Self::Ours(ours) => &ours.name,
-            Self::Postgres(_) => "PostgreSQL",
+            Self::Echo(_) => Entrant::alone("gRPC echo"),
+            Self::Etcd(etcd) => Entrant::peer(etcd.version(), etcd.case),
+            Self::Ours(ours) => Entrant::alone(&ours.name),
+            Self::Postgres(inserts) => Entrant::peer(inserts.postgres.version(), inserts.case),
         }
-    }
-
-    /// Whether it keeps what is written.
-    pub fn stores(&self) -> bool {
-        !matches!(self, Self::Echo(_))
     }
 
     /// Its processes without their children; none if it is part of this process.
@@ -141,6 +108,15 @@ impl System {
             Self::Etcd(etcd) => etcd.pids(),
             Self::Ours(ours) => ours.pids(),
             Self::Postgres(inserts) => inserts.postgres.pids(),
+        }
+    }
+
+    async fn fill(&self, keys: u64) {
+        match self {
+            Self::Echo(_) => {}
+            Self::Etcd(etcd) => etcd.fill(keys).await,
+            Self::Ours(ours) => ours.fill_and_settle(keys).await,
+            Self::Postgres(inserts) => inserts.fill(keys).await,
         }
     }
 

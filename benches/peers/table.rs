@@ -1,67 +1,120 @@
-//! The medians of all systems, and the ratios of ours to the others.
+//! The figures of all systems, and the ratios of ours to the others.
+
+use std::fmt;
 
 use crate::figures::{Figures, OURS};
 use crate::headline::{Headline, Unit};
+use crate::load::Run;
+use crate::payload::Case;
 
-/// The beginnings of the names of the systems in the headline. The lower bounds and other builds are left out.
-const RIVALS: [&str; 2] = ["etcd", "PostgreSQL"];
+/// The number of clients whose p99 is in the headline.
+const CLIENTS_OF_P99: usize = 64;
 
-/// The keys that every system held at least, and the number of clients.
-type Setting = (u64, usize);
+/// The keys that every system held at the start, and the number of clients.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Setting {
+    pub keys: u64,
+    pub clients: usize,
+}
 
-/// All figures, by the setting and the system, in the order of the runs.
+/// A system, and what it writes if it is etcd or PostgreSQL.
+#[derive(PartialEq, Eq)]
+pub struct Entrant {
+    name: String,
+    case: Option<Case>,
+}
+
+/// A line for each setting and system, in the order of their first runs.
 #[derive(Default)]
-pub struct Table(Vec<(Setting, String, Vec<Figures>)>);
+pub struct Table(Vec<Line>);
+
+struct Line {
+    setting: Setting,
+    entrant: Entrant,
+    /// All rounds as one run. A median would drop the round into which a snapshot or a checkpoint falls.
+    total: Run,
+    /// The rate of each round.
+    rates: Vec<f64>,
+}
+
+impl Entrant {
+    pub fn alone(name: &str) -> Self {
+        Self { name: name.to_owned(), case: None }
+    }
+
+    pub fn peer(name: &str, case: Case) -> Self {
+        Self { name: name.to_owned(), case: Some(case) }
+    }
+}
+
+impl fmt::Display for Entrant {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.name)?;
+        self.case.map_or(Ok(()), |case| write!(out, ", {case}"))
+    }
+}
+
+impl fmt::Display for Setting {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.keys {
+            0 => out.write_str("new")?,
+            keys => write!(out, "{keys} keys")?,
+        }
+        write!(out, ", {} client{}", self.clients, if self.clients == 1 { "" } else { "s" })
+    }
+}
 
 impl Table {
-    pub fn note(&mut self, setting: Setting, name: &str, figures: Figures) {
-        match self.0.iter_mut().find(|(of, named, _)| *of == setting && named == name) {
-            Some((.., runs)) => runs.push(figures),
-            None => self.0.push((setting, name.to_owned(), vec![figures])),
+    /// Adds a round. Its time includes the work that the system has put off.
+    pub fn note(&mut self, setting: Setting, entrant: Entrant, run: Run) {
+        let run = run.with_put_off();
+        let rate = Figures::of(&run).rate;
+        eprintln!("{setting}, {entrant}: {rate:.0} a second");
+        match self.0.iter_mut().find(|line| line.setting == setting && line.entrant == entrant) {
+            Some(line) => {
+                line.total.append(run);
+                line.rates.push(rate);
+            }
+            None => self.0.push(Line { setting, entrant, total: run, rates: vec![rate] }),
         }
     }
 
-    fn median(&self, setting: Setting, name: &str) -> Option<Figures> {
-        let (.., runs) = self.0.iter().find(|(of, named, _)| *of == setting && named == name)?;
-        Figures::median(runs)
+    fn ours(&self) -> impl Iterator<Item = (Setting, Figures)> {
+        let lines = self.0.iter().filter(|line| line.entrant.name == OURS);
+        lines.map(|line| (line.setting, Figures::of(&line.total)))
     }
 
-    /// Adds the rates of 1, 64 and 256 clients and two latencies, as far as they were measured.
+    /// Adds the rate of each setting in both cases, and one latency for each size.
     pub fn add_to(&self, headline: &mut Headline) {
-        let mut add = |what: &str, clients, unit, figure: fn(Figures) -> f64| {
-            let setting = (0, clients);
-            let Some(ours) = self.median(setting, OURS) else { return };
-            let rivals = self
-                .0
-                .iter()
-                .filter(|(of, name, _)| *of == setting && RIVALS.iter().any(|rival| name.starts_with(rival)))
-                .filter_map(|(_, name, runs)| Some((name.as_str(), figure(Figures::median(runs)?))));
-            headline.compare(what, unit, figure(ours), rivals);
-        };
-        add("writes, one client", 1, Unit::PerSecond, |figures| figures.rate);
-        add("writes, 64 clients", 64, Unit::PerSecond, |figures| figures.rate);
-        add("writes, 256 clients", 256, Unit::PerSecond, |figures| figures.rate);
-        add("p50 of a write, one client", 1, Unit::Milliseconds, |figures| figures.p50);
-        add("p99 of a write, 64 clients", 64, Unit::Milliseconds, |figures| figures.p99);
+        for case in Case::ALL {
+            for (setting, ours) in self.ours() {
+                let lines =
+                    self.0.iter().filter(|line| line.setting == setting && line.entrant.case == Some(case));
+                let peers = lines.map(|line| (line.entrant.name.as_str(), Figures::of(&line.total)));
+                let rates = peers.clone().map(|(name, own)| (name, own.rate));
+                headline.compare(&format!("{case}: {setting}"), Unit::PerSecond, ours.rate, rates);
+                if setting.clients == CLIENTS_OF_P99 {
+                    let times = peers.map(|(name, own)| (name, own.p99));
+                    headline.compare(&format!("{case}: {setting}, p99"), Unit::Milliseconds, ours.p99, times);
+                }
+            }
+        }
     }
 
-    /// Prints the medians, and the ratios of ours to each.
+    /// Prints the figures, and the ratios of ours to each.
     pub fn show(&self) {
         println!(
-            "\n| keys | clients | system | a second | p50 ms | p99 ms | CPU ms | load's | flushes | failed | \
-             ours to it: rate, p50, p99 |\n|--:|--:|---|--:|--:|--:|--:|--:|--:|--:|---|"
+            "\n| cluster | system | a second | each round | p50 ms | p99 ms | CPU ms | load's | flushes | failed | \
+             ours to it: rate, p50, p99 |\n|---|---|--:|--:|--:|--:|--:|--:|--:|--:|---|"
         );
-        for (setting @ (keys, clients), name, runs) in &self.0 {
-            let Some(Figures { rate, p50, p99, cpu, own_cpu, flushes, failed }) = Figures::median(runs)
-            else {
-                continue;
-            };
-            let ratios = self
-                .median(*setting, OURS)
-                .filter(|_| name != OURS)
-                .map(|ours| format!("{:.2}, {:.2}, {:.2}", ours.rate / rate, ours.p50 / p50, ours.p99 / p99));
+        for Line { setting, entrant, total, rates } in &self.0 {
+            let Figures { rate, p50, p99, cpu, own_cpu, flushes, failed } = Figures::of(total);
+            let ours = self.ours().find(|(own, _)| own == setting && entrant.name != OURS);
+            let ratios = ours.map(|(_, ours)| {
+                format!("{:.2}, {:.2}, {:.2}", ours.rate / rate, ours.p50 / p50, ours.p99 / p99)
+            });
             println!(
-                "| {keys} | {clients} | {name} | {rate:.0} | {p50:.2} | {p99:.2} | {} | {own_cpu:.3} | {} | {failed} | {} |",
+                "| {setting} | {entrant} | {rate:.0} | {rates:.0?} | {p50:.2} | {p99:.2} | {} | {own_cpu:.3} | {} | {failed} | {} |",
                 or_dash(cpu, 3),
                 or_dash(flushes, 2),
                 ratios.unwrap_or_default(),

@@ -82,7 +82,7 @@ impl Disk {
         let (dir, meter) = (self.directory(), Meter::new(Vec::new(), self.counters()));
         let append = move || {
             let mut file = File::create_new(dir.path().join("appended")).expect("a file");
-            let (bytes, mut run) = (vec![7; payload::bytes()], Run::new());
+            let (bytes, mut run) = (vec![7; *payload::REQUEST_BYTES], Run::new());
             let (before, began) = (meter.read(), Instant::now());
             while began.elapsed() < time {
                 let sent = Instant::now();

@@ -20,12 +20,17 @@ const DIGITS: u8 = 3;
 const LONGEST_US: u64 = 60_000_000;
 
 /// A client with a connection of its own.
-pub trait Client: Send + 'static {
+pub trait Client: Sized + Send + 'static {
     /// Work that the system begins within this time after the last request belongs to the run.
     const AFTERMATH: Duration = Duration::from_secs(2);
 
     /// Makes one request and waits for its answer.
     fn request(&mut self) -> impl Future<Output = Result<(), String>> + Send;
+
+    /// Makes the system do now what it would put off beyond the [aftermath](Self::AFTERMATH). One client is asked.
+    fn finish(self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 }
 
 /// The result of a run.
@@ -37,7 +42,7 @@ pub struct Run {
     /// From the first request to the last answer.
     pub took: Duration,
     /// The system's processor time after the last answer, spread over all cores.
-    pub put_off: Duration,
+    put_off: Duration,
     pub used: Used,
 }
 
@@ -50,6 +55,25 @@ impl Run {
 
     pub fn answered(&mut self, took: Duration) {
         self.times.saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
+    }
+
+    /// The run, as if the work that the system put off had been done before the last answer.
+    #[must_use]
+    pub fn with_put_off(self) -> Self {
+        Self { took: self.took + self.put_off, put_off: Duration::ZERO, ..self }
+    }
+
+    /// Adds a later run of the same system.
+    pub fn append(&mut self, later: Self) {
+        let (own, more) = (self.used, later.used);
+        self.used = Used {
+            cpu: own.cpu.zip(more.cpu).map(|(own, more)| own + more),
+            own_cpu: own.own_cpu + more.own_cpu,
+            flushes: own.flushes.zip(more.flushes).map(|(own, more)| own + more),
+        };
+        self.took += later.took;
+        self.put_off += later.put_off;
+        self.add(later);
     }
 
     fn failed(&mut self, failure: String) {
@@ -84,15 +108,18 @@ async fn drive<C: Client>(clients: Vec<C>, limits: (Duration, usize), meter: &Me
     }
     let before = meter.read();
     start.wait().await;
-    let (began, mut total) = (Instant::now(), Run::new());
+    let (began, mut total, mut last) = (Instant::now(), Run::new(), None);
     while let Some(ended) = running.join_next().await {
-        total.add(ended.expect("no client panics"));
+        let (client, run) = ended.expect("no client panics");
+        total.add(run);
+        last = Some(client);
     }
     total.took = began.elapsed();
     let answered = meter.read();
     if let Some(failure) = &total.first_failure {
         eprintln!("{} failed; the first: {failure}", total.failed);
     }
+    last.expect("a client").finish().await;
     tokio::time::sleep(C::AFTERMATH).await;
     meter.rest().await;
     total.used = meter.since(&before);
@@ -116,7 +143,7 @@ async fn connected<C: Client>(clients: Vec<C>) -> Vec<C> {
     clients
 }
 
-async fn one<C: Client>(mut client: C, (time, requests): (Duration, usize), start: Arc<Barrier>) -> Run {
+async fn one<C: Client>(mut client: C, (time, requests): (Duration, usize), start: Arc<Barrier>) -> (C, Run) {
     let mut run = Run::new();
     start.wait().await;
     let began = Instant::now();
@@ -127,5 +154,5 @@ async fn one<C: Client>(mut client: C, (time, requests): (Duration, usize), star
             Err(failure) => run.failed(failure),
         }
     }
-    run
+    (client, run)
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+pub use strongroom_testing::fleet::{name as id, number};
 use strongroom_values::ids::Timestamp;
 
 use crate::keys::key;
@@ -40,14 +41,9 @@ pub fn flaw(n: u64) -> Option<Flaw> {
     }
 }
 
-/// The id of machine `n`.
-pub fn id(n: u64) -> String {
-    format!("PC-{n:07}")
-}
-
-/// Its name, such as `LON-LT-0000001`.
+/// The name that machine `n` reports, such as `LON-LT-6180339`.
 pub fn name(n: u64) -> String {
-    format!("{}-LT-{n:07}", SITES[n as usize % SITES.len()])
+    format!("{}-LT-{}", SITES[n as usize % SITES.len()], number(n))
 }
 
 /// The account of its user in the domain `CORP`, such as `anna.kamisonne`.

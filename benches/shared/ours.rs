@@ -58,6 +58,12 @@ impl Ours {
         }
     }
 
+    /// As [`Self::fill`], and waits until the nodes have begun the work that they put off.
+    pub async fn fill_and_settle(&self, keys: u64) {
+        self.fill(keys).await;
+        tokio::time::sleep(EscrowClient::AFTERMATH).await;
+    }
+
     /// Imports new keys. Repeats this, which is safe, if the cluster does not answer in time.
     pub async fn import(&self, count: u64) {
         let (client, first) =

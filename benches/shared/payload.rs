@@ -1,27 +1,18 @@
-//! The writes: an escrow for ours, and a key and a value with as many bytes for the others.
+//! The writes: an escrow for ours, and for the others either as many bytes or the records that an escrow stores.
+
+use std::fmt;
+use std::sync::LazyLock;
 
 use prost::Message as _;
 use strongroom_client::Deposit;
 use strongroom_protocol::proto::EscrowRequest;
 use uuid::Uuid;
 
-use crate::common;
 use crate::keys::key;
-
-/// The recovery key of machine `n`, under an id that is spread over all ids.
-pub fn deposit(n: u64) -> Deposit {
-    Deposit { key_id: Some(key(n, 0)), ..common::deposit(n) }
-}
-
-/// Key and value number `n` for the others: the same id as text, and filler.
-pub fn key_and_value(n: u64) -> (String, Vec<u8>) {
-    let key = key(n, 0).to_string();
-    let filler = bytes() - key.len();
-    (key, n.to_be_bytes().into_iter().cycle().take(filler).collect())
-}
+use crate::{fill, machines};
 
 /// The size of an escrow request.
-pub fn bytes() -> usize {
+pub static REQUEST_BYTES: LazyLock<usize> = LazyLock::new(|| {
     let Deposit { machine, volume, kind, key_id, secret, user, .. } = deposit(1);
     let request = EscrowRequest {
         request_id: Uuid::nil().to_string(),
@@ -34,9 +25,69 @@ pub fn bytes() -> usize {
         ..EscrowRequest::default()
     };
     request.encoded_len()
+});
+
+/// What another system stores for one escrow of ours.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Case {
+    /// [`Records`], in one transaction.
+    SameRecords,
+    /// One [`key_and_value`].
+    SmallWrite,
 }
 
-/// The size in words.
-pub fn description() -> String {
-    format!("a write is {} bytes, which is the message of an escrow, or a key and a value", bytes())
+impl Case {
+    pub const ALL: [Self; 2] = [Self::SameRecords, Self::SmallWrite];
+}
+
+impl fmt::Display for Case {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::SameRecords => "same records",
+            Self::SmallWrite => "small write",
+        })
+    }
+}
+
+/// The recovery key of machine `n`. Its ID, the machine and the user each sort far from those of `n + 1`.
+pub fn deposit(n: u64) -> Deposit {
+    fill::deposit(n, 0)
+}
+
+/// The key's ID as text, and filler up to the size of an escrow request.
+pub fn key_and_value(n: u64) -> (String, Vec<u8>) {
+    let key = key(n, 0).to_string();
+    let filler = vec![7; *REQUEST_BYTES - key.len()];
+    (key, filler)
+}
+
+/// What an escrow leaves behind: a key, a computer and an audit record. The key can be found by its computer and by the
+/// fingerprint of its secret, and the computer by its user.
+///
+/// With these terms, the records have about as many bytes as `tests/nodes/costs.rs` counts for an escrow.
+pub struct Records {
+    pub key_id: String,
+    pub computer: String,
+    pub user: String,
+    pub fingerprint: Vec<u8>,
+    /// The place in the audit trail.
+    pub sequence: u64,
+}
+
+impl Records {
+    /// The contents of each record. Neither etcd nor PostgreSQL compresses values of this size.
+    pub const KEY: &[u8] = &[7; 180];
+    pub const COMPUTER: &[u8] = &[7; 300];
+    pub const AUDIT: &[u8] = &[7; 190];
+
+    /// Those of [`deposit`] number `n`.
+    pub fn of(n: u64) -> Self {
+        Self {
+            key_id: key(n, 0).to_string(),
+            computer: machines::id(n),
+            user: machines::account(n),
+            fingerprint: [1, 2].map(|other| key(n, other).0.into_bytes()).concat(),
+            sequence: n,
+        }
+    }
 }

@@ -4,7 +4,6 @@ use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use strongroom_protocol::tls::Tls;
 use strongroom_protocol::tls::ca::FileNames;
 use strongroom_util::error::chain;
 use tempfile::TempDir;
@@ -32,7 +31,7 @@ pub struct Postgres {
     /// The primary first.
     processes: Vec<Process>,
     port: u16,
-    tls: Tls,
+    tls: Encrypt,
     installation: Installation,
 }
 
@@ -50,10 +49,12 @@ impl Postgres {
         let installation = Installation { programs: programs()?, user: User::unprivileged(USER), dir };
         let mut version = installation.command("postgres");
         version.arg("--version");
-        let version = run(version).await.trim().to_owned();
+        // It prints "postgres (PostgreSQL) 18.6", and perhaps the name of a package.
+        let version =
+            format!("PostgreSQL {}", run(version).await.split_whitespace().nth(2).unwrap_or_default());
 
         let [port] = free_ports();
-        let tls = trust.tls(FileNames::CLIENT);
+        let tls = Encrypt::new(&trust.paths(FileNames::CLIENT));
         // A database of an earlier run has the files of another CA.
         let _ = fs::remove_dir_all(installation.path("tls"));
         trust.write(&installation.path("tls"));
@@ -106,14 +107,13 @@ pub fn is_installed() -> bool {
     programs().is_some()
 }
 
-/// The directory of the newest version.
+/// The directory of the programs in the search path, or else of the newest version that Debian has installed.
 fn programs() -> Option<PathBuf> {
     let version = |dir: &Path| dir.file_name()?.to_str()?.parse::<u32>().ok();
     let entries = fs::read_dir(VERSIONS).into_iter().flatten().flatten().map(|entry| entry.path());
     let newest = entries.filter(|dir| version(dir).is_some()).max_by_key(|dir| version(dir));
-    let dirs = newest.map(|dir| dir.join("bin")).into_iter();
-    let mut dirs = dirs.chain(installed("initdb").and_then(|program| Some(program.parent()?.to_owned())));
-    dirs.find(|dir| {
+    let in_path = installed("initdb").and_then(|program| Some(program.parent()?.to_owned()));
+    in_path.into_iter().chain(newest.map(|dir| dir.join("bin"))).find(|dir| {
         ["initdb", "pg_basebackup", "postgres", "psql"].iter().all(|name| dir.join(name).is_file())
     })
 }
@@ -195,11 +195,11 @@ fn set(data: &Path, settings: &str) {
     file.and_then(|mut file| file.write_all(settings.as_bytes())).expect("settings");
 }
 
-async fn connect(tls: &Tls, port: u16) -> Result<tokio_postgres::Client, String> {
+async fn connect(tls: &Encrypt, port: u16) -> Result<tokio_postgres::Client, String> {
     let tcp = trust::tcp(&format!("127.0.0.1:{port}")).await.map_err(|error| error.to_string())?;
     let mut config = Config::new();
     config.user(CLIENT).dbname("postgres").ssl_mode(SslMode::Require);
-    let connected = config.connect_raw(tcp, Encrypt(tls.clone())).await;
+    let connected = config.connect_raw(tcp, tls.clone()).await;
     let (client, connection) = connected.map_err(|error| chain(&error))?;
     // The task ends with the client, which also gets its errors.
     tokio::spawn(connection);
@@ -207,7 +207,7 @@ async fn connect(tls: &Tls, port: u16) -> Result<tokio_postgres::Client, String>
 }
 
 /// The number of standbys that count for commits.
-async fn standbys(tls: &Tls, port: u16) -> Option<i64> {
+async fn standbys(tls: &Encrypt, port: u16) -> Option<i64> {
     let client = connect(tls, port).await.ok()?;
     client.query_one(STANDBYS, &[]).await.ok()?.try_get(0).ok()
 }

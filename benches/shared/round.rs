@@ -16,7 +16,7 @@ pub struct Round {
 }
 
 impl Round {
-    /// For the machine of [`payload::deposit`]. Its `number` has at least seven digits, as those of reports have.
+    /// For the machine of [`payload::deposit`].
     pub fn new(number: u64) -> Self {
         let quiet = QuietRound {
             cluster: String::new(),

@@ -46,7 +46,12 @@ impl Trust {
 
     /// The credentials of the client or the server in this process.
     pub fn tls(&self, names: FileNames) -> Tls {
-        Tls::load(TlsPaths::in_directory(&self.dir.path().join("files"), names)).expect("credentials")
+        Tls::load(self.paths(names)).expect("credentials")
+    }
+
+    /// The files of those credentials.
+    pub fn paths(&self, names: FileNames) -> TlsPaths {
+        TlsPaths::in_directory(&self.dir.path().join("files"), names)
     }
 }
 

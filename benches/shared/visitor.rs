@@ -120,10 +120,12 @@ impl Visitor {
         }
     }
 
-    /// The parameter `after` of a page in the middle of the list: the page that follows the first half of a hundred
-    /// machines there. Also returns the last line before it.
+    /// The parameter `after` of a page in the middle of the list: the page that follows the first half of a
+    /// sample of about a hundred machines. Also returns the last line before it.
     pub async fn middle(&mut self, sort: &str, machines: u64) -> (String, Value) {
-        let path = format!("/api/v1/fleet?sort={sort}&name=PC-{:05}%3F%3F", machines / 200);
+        // Each further digit leaves a tenth of the machines, so the sample has between a hundred and a thousand.
+        let zeros = "0".repeat((machines / 1_000).ilog10() as usize);
+        let path = format!("/api/v1/fleet?sort={sort}&name=PC-5{zeros}*");
         let page = self.get(&path).await.json();
         let last = page["machines"].as_array().and_then(|lines| lines.last()).expect("a line");
         (page["next"].as_str().expect("a next page").to_owned(), last.clone())

@@ -14,6 +14,20 @@ use crate::{TestCluster, deposit};
 /// Devices on one page of Intune's answer.
 const PAGE_DEVICES: usize = 100;
 
+/// The number in the names of computer `n` and its user. Real names arrive in no order, and a database pays for that. So the
+/// last seven digits are permuted, and consecutive computers sort far apart.
+pub fn number(n: u64) -> String {
+    const NUMBERS: u64 = 10_000_000;
+    // The golden section of the numbers, and no multiple of 2 or 5.
+    const STRIDE: u64 = 6_180_339;
+    format!("{:07}", n - n % NUMBERS + n % NUMBERS * STRIDE % NUMBERS)
+}
+
+/// The name of computer `n`.
+pub fn name(n: u64) -> String {
+    format!("PC-{}", number(n))
+}
+
 /// The key of computer `n`. Its id is spread over all ids, like that of a real protector.
 pub fn key_of(n: u64) -> Deposit {
     Deposit { key_id: Some(KeyId(guid("key", n))), ..deposit(n) }
@@ -48,12 +62,8 @@ pub fn intune_export(computers: u64, night: u64) -> String {
     pages.chain(numbers.iter().map(key)).map(|object| format!("{object}\n")).collect()
 }
 
-fn name(n: u64) -> MachineId {
-    deposit(n).machine
-}
-
 fn user(n: u64) -> String {
-    format!("user{n}@corp.example")
+    format!("user{}@corp.example", number(n))
 }
 
 fn password(n: u64) -> String {
