@@ -1,7 +1,7 @@
 //! What a computer's findings depend on, apart from the states that it has reported.
 //!
-//! These follow from many parts of its row, and have no dates of their own. So a command is [watched](Watch), and the concerns
-//! that it replaces go to the computer's [past](super::past), where a report of an earlier day finds them.
+//! These follow from many parts of its row, and have no dates of their own. So each command is watched, and the concerns
+//! that it replaces go to the computer's [past], where a report of an earlier day finds them.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

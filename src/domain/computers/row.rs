@@ -7,7 +7,7 @@
 //! | [keys](super::keys::stored) that are replaced, large or too many | a computer may have thousands |
 //! | the [history](super::reported::history) of its reports, and its [past](super::past) | they grow with time |
 //! | its [last contact](super::reported::LastContact) | an unchanged check-in writes nothing else |
-//! | its [exemption](super::exemption) | few computers have one, and officers list them all |
+//! | its [exemption](mod@super::exemption) | few computers have one, and officers list them all |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the [row of the computer](Computer::keys) | those in use, as long as they are few and small |
 //! | [apart](KeyApart) | the others: replaced keys, keys with a package, and any beyond [`KEYS_IN_ROW_MAX`] |
-//! | apart, and [archived](crate::filing::capacity) | old keys, which an escrow does not read however many there are |
+//! | apart, and archived | old keys, which an escrow does not read however many there are |
 //!
 //! The [`KeyIndex`] leads from the id of a key to its computer. Each function fails only if the storage does, or if a row is
 //! missing that another refers to.
