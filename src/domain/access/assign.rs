@@ -40,7 +40,14 @@ impl Access {
         let mut newest = Vec::from_iter(keys.iter().filter(|key| key.is_newest_among(&keys)));
         let record_of = |key: &&DriveKey| stored.iter().find(|stored| stored.id == key.id);
         let system = newest.iter().find(|key| key.drive.is_none()).and_then(record_of);
-        if system.is_none() && keys.iter().any(|key| key.drive.is_none()) {
+        // An import may bring an old key at any time, so without a date it is not known to be newer than an agent's.
+        let of_system = || keys.iter().filter(|key| key.drive.is_none());
+        let is_of_agent = |key: &DriveKey| record_of(&key).is_some_and(|key| !self.is_only_imported(key));
+        let has_only_come_last = |system: &KeyRecord| {
+            of_system().any(|key| key.id == system.id && key.made_at.is_none() && !is_of_agent(key))
+                && of_system().any(is_of_agent)
+        };
+        if of_system().next().is_some() && system.is_none_or(has_only_come_last) {
             return Ok(Err(self.needs_key("nothing shows which of its system drive's keys is the newest")));
         }
         if self.has_two_computers(system) {

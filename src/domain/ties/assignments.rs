@@ -58,6 +58,9 @@ pub struct Tie {
     pub imports: Imports,
     /// When and why it ended before its assignment did.
     pub end: Option<End>,
+    /// The import that has ended it.
+    #[serde(default)]
+    pub ended_by: Option<RequestId>,
 }
 
 /// When and why an assignment or a tie ended.
@@ -213,7 +216,7 @@ impl Assignment {
 impl Tie {
     /// A tie that is made at the time `at`, on evidence of that time.
     pub fn new(key: KeyId, at: Timestamp) -> Self {
-        Self { key, since: at, confirmed_at: at, imports: Imports::default(), end: None }
+        Self { key, since: at, confirmed_at: at, imports: Imports::default(), end: None, ended_by: None }
     }
 
     pub(crate) fn is_stated_by(&self, import: RequestId) -> bool {

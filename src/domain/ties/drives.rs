@@ -5,6 +5,7 @@
 //! drive, unless its volume is known to be another.
 
 use strongroom_values::ids::{KeyId, Timestamp};
+use strongroom_values::tally::DAY_MS;
 
 use crate::import_log::ImportLog;
 use crate::keys::sources::KeySources;
@@ -36,7 +37,12 @@ impl DriveKey {
         let first_import = KeySources::read(rows, key.id)?.claims.first().and_then(|claim| claim.import);
         let log =
             first_import.map(|import| rows.shared::<ImportLog>(&import.row_key())).transpose()?.flatten();
-        let came_at = log.map_or(key.escrowed_at, |log| log.began_at.min(key.escrowed_at));
+        let came_at = match log {
+            Some(log) => log.began_at.min(key.escrowed_at),
+            // A salvage brings keys without the log of their import. The day stands in for its beginning.
+            None if first_import.is_some() => Timestamp(key.escrowed_at.0 - key.escrowed_at.0 % DAY_MS),
+            None => key.escrowed_at,
+        };
         let is_of_data_drive = key.kind.opens_volume() && drive.is_some();
         Ok(Self { id: key.id, drive, is_of_data_drive, made_at, age: made_at.unwrap_or(came_at) })
     }

@@ -35,7 +35,10 @@ impl Assignments {
     ) {
         let end = Some(end);
         for own in self.current_mut().filter(|own| own.holds(key) && is_selected(own)) {
-            own.ties.iter_mut().filter(|tie| tie.key == key).for_each(|tie| tie.end = end);
+            own.ties
+                .iter_mut()
+                .filter(|tie| tie.key == key)
+                .for_each(|tie| (tie.end, tie.ended_by) = (end, import));
             if own.live_ties().next().is_none() {
                 (own.end, own.ended_by) = (end, import);
             }
@@ -192,6 +195,13 @@ impl Assignments {
             if own.source.is_import() && matches!(own.end, Some((_, EndCause::NewerImport))) {
                 (own.end, own.ended_by) = (None, None);
                 own.ties.retain(|tie| tie.end.is_some() || row.keys.iter().any(|(key, _)| *key == tie.key));
+            }
+        }
+        for own in self.current_mut().filter(|own| own.source.has_import(row.import) && account.is(own)) {
+            for tie in own.ties.iter_mut().filter(|tie| row.keys.iter().any(|(key, _)| *key == tie.key)) {
+                if tie.ended_by == Some(row.import) && matches!(tie.end, Some((_, EndCause::NewerImport))) {
+                    (tie.end, tie.ended_by) = (None, None);
+                }
             }
         }
     }

@@ -64,6 +64,8 @@ pub(crate) struct SignIn<'a> {
     pub accounts: &'a [Account],
     /// Each key with the time of its escrow. Sign-ins from before that time may have been on another disk.
     pub keys: &'a [(KeyId, Timestamp)],
+    /// The keys of the other data drives. A newcomer may have kept those, so no tie to them is woken.
+    pub absent_keys: &'a [KeyId],
     pub at: Timestamp,
     /// [`SIGN_IN_DAYS`], or 1 for a Mac, which names the user to whom its key belongs.
     pub days_needed: usize,
@@ -136,6 +138,9 @@ impl Assignments {
                     // An officer may have meant another computer with the name, so a sign-in wakes only the ties that it shows.
                     if other.is_resting && other.source.is_officer() && !keys.is_empty() {
                         other.ties.retain(has_key);
+                    }
+                    for tie in other.ties.iter_mut().filter(|tie| sign_in.absent_keys.contains(&tie.key)) {
+                        tie.end = tie.end.or(other.is_resting.then_some((now, EndCause::NewVolume)));
                     }
                     // A report may be sent again, and is then no news.
                     (other.last, other.is_resting) = (at, other.is_resting && at <= other.last);
@@ -236,6 +241,26 @@ impl Assignments {
                 other.is_resting = true;
             } else {
                 (other.end, other.ended_by) = (Some((now, EndCause::NewerImport)), Some(import));
+            }
+        }
+    }
+
+    /// A row may tie nobody to its `key`, and still show a hand-over: it has begun to name its users after the last evidence for
+    /// the holder whom an officer or an agent has named.
+    pub(crate) fn contradict(&mut self, key: KeyId, row: &ImportedRow<'_>, now: Timestamp) {
+        let is_named = |own: &Assignment| row.accounts.iter().any(|account| account.is(own));
+        let named = self
+            .current_mut()
+            .filter(|own| row.names_users && own.source.is_object(row.object) && is_named(own));
+        let named_since = named.map(|own| own.first).max();
+        for other in self
+            .current_mut()
+            .filter(|other| other.holds(key) && !is_named(other) && Some(other.last) < named_since)
+        {
+            if other.source.is_device() {
+                other.is_resting = true;
+            } else if other.source.is_officer() {
+                (other.end, other.ended_by) = (Some((now, EndCause::NewerImport)), Some(row.import));
             }
         }
     }

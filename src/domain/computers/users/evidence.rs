@@ -86,8 +86,22 @@ impl AccessEdit {
             account.visit(context.state, &self.access.machine, at)?;
         }
         let (device, lapse_days) = (self.device, PreparedUserRules::in_force(context.state)?.lapse_days);
-        let sign_in =
-            SignIn { device, is_authoritative, accounts: &accounts, keys, at, days_needed, lapse_days };
+        let mut absent_keys = Vec::new();
+        if self.access.current().any(|own| own.is_resting) {
+            let all = DriveKey::all_of(context.state, &self.access.machine)?.into_iter();
+            absent_keys.extend(all.filter(|key| key.is_of_data_drive).map(|key| key.id));
+            absent_keys.retain(|id| keys.iter().all(|(key, _)| key != id));
+        }
+        let sign_in = SignIn {
+            device,
+            is_authoritative,
+            accounts: &accounts,
+            keys,
+            absent_keys: &absent_keys,
+            at,
+            days_needed,
+            lapse_days,
+        };
         self.access.assignments.sign_in(&sign_in, context.at);
         Ok(())
     }

@@ -89,6 +89,7 @@ impl Access {
         };
         self.assignments.import(&stated, now);
         if let Some(key) = row.key {
+            self.assignments.contradict(key, &stated, now);
             self.end_contradicted(key, &stated, now);
         }
         if let Some(new) = own.filter(|_| has_new_key) {
@@ -186,9 +187,10 @@ impl Access {
         Ok(false)
     }
 
-    /// A row that ties nobody to its `key` still contradicts the earlier imports that gave the key to somebody else.
+    /// A row contradicts the earlier imports that gave its `key` to somebody else, even if it ties nobody, and even if its file
+    /// names that person with another key.
     fn end_contradicted(&mut self, key: KeyId, row: &ImportedRow<'_>, now: Timestamp) {
-        if !row.names_users || (!row.overrules && row.keys.iter().any(|(tied, _)| *tied == key)) {
+        if !row.names_users {
             return;
         }
         self.assignments.end_key(key, (now, EndCause::NewerImport), Some(row.import), |own| {

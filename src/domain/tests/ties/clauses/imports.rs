@@ -194,3 +194,15 @@ fn an_undo_takes_back_its_ties_and_proposes_the_users_whom_it_had_replaced() {
     cluster.import([Row::key(PC, 1).user(ADA)]);
     assert_eq!(cluster.keys_of(ADA), [1]);
 }
+
+#[test]
+fn both_users_of_a_shared_computer_keep_its_key_night_after_night() {
+    let mut cluster = Cluster::new();
+    let keys = [(1, 90), (2, 9)].map(|(key, age)| Row::key(PC, key).made_at(cluster.days_ago(age)));
+    let file = Vec::from_iter(keys.iter().flat_map(|row| [ADA, BEN].map(|user| row.clone().user(user))));
+    for night in 0..3 {
+        cluster.import(file.clone());
+        assert_eq!([ADA, BEN].map(|person| cluster.keys_of(person)), [[2], [2]], "night {night}");
+        cluster.wait(1);
+    }
+}

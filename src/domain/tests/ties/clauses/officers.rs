@@ -116,3 +116,40 @@ fn a_joiner_whose_name_was_never_released_loses_their_ties_when_they_leave() {
     cluster.import_accounts(&[(joiner, false)]);
     assert_eq!(cluster.keys_of(joiner), NOTHING);
 }
+
+/// Nothing shows which of two undated keys is the newest, so their rows only propose.
+#[test]
+fn a_row_that_ties_nobody_ends_an_officers_tie_when_its_user_changes() {
+    for keys in [[1, 2], [2, 1]] {
+        let (mut cluster, file) = (Cluster::new(), |user| keys.map(|key| Row::key(PC, key).user(user)));
+        cluster.import(file(BEN));
+        assert!(cluster.add_user_with_key(PC, ADA, 2));
+        cluster.import(file(BEN));
+        assert_eq!(cluster.keys_of(ADA), [2], "a repeated row is no news");
+        cluster.import(file(Person("dora", 1005)));
+        assert_eq!(cluster.keys_of(ADA), NOTHING);
+    }
+}
+
+#[test]
+fn an_undated_key_that_an_import_brings_after_an_agents_must_be_named() {
+    let mut cluster = Cluster::new();
+    cluster.install(PC, 2);
+    cluster.wait(1);
+    cluster.import([Row::key(PC, 1)]);
+    assert!(cluster.refusal_to_add(PC, ADA).contains("which of its system drive's keys is the newest"));
+    assert!(cluster.add_user_with_key(PC, ADA, 2));
+    assert_eq!(cluster.keys_of(ADA), [2]);
+}
+
+#[test]
+fn repeated_rows_that_only_propose_leave_an_officers_ties_of_a_shared_computer() {
+    let mut cluster = Cluster::new();
+    let file = [(1, ADA), (2, ADA), (1, BEN), (2, BEN)].map(|(key, user)| Row::key(PC, key).user(user));
+    cluster.import(file.clone());
+    cluster.import(file.clone());
+    assert!([ADA, BEN].into_iter().all(|user| cluster.add_user_with_key(PC, user, 2)));
+    cluster.wait(1);
+    cluster.import(file);
+    assert_eq!([ADA, BEN].map(|person| cluster.keys_of(person)), [[2], [2]]);
+}
