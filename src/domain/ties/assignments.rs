@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{DeviceId, Identity, KeyId, RequestId, Timestamp, UserName};
 use uuid::Uuid;
 
+use super::mentions::Mention;
 use crate::callers::reason::EndCause;
 
 /// Most ties of one assignment. The oldest is dropped first.
@@ -43,6 +44,9 @@ pub struct Assignment {
     pub end: Option<End>,
     /// The import that ended it.
     pub ended_by: Option<RequestId>,
+    /// The sources that name the person although it has ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mentions: Vec<Mention>,
 }
 
 /// The right of one account to one key.
@@ -162,6 +166,7 @@ impl Assignment {
             is_resting: false,
             end: None,
             ended_by: None,
+            mentions: Vec::new(),
         }
     }
 

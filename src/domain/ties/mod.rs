@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `rule` | what makes a tie, what ends one, and when one gives its key |
 //! | `assignments`, `list` | the stored form, and its bookkeeping |
+//! | `mentions` | since when a source has named a person |
 //! | `account` | what the rule needs to know about a person: their names, whether they have left, how many computers they use |
 //! | `drives` | which key is the newest of its drive |
 //! | `suspension` | the restore that has suspended the ties |
@@ -13,6 +14,7 @@ pub mod assignments;
 pub mod drives;
 mod events;
 mod list;
+mod mentions;
 mod rule;
 pub mod suspension;
 

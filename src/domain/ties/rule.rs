@@ -59,8 +59,11 @@ pub fn answer(
 /// A device's message that `accounts` are signed in while the drives of `keys` are unlocked.
 pub(crate) struct SignIn<'a> {
     pub device: Option<DeviceId>,
-    /// The device is known to be the only computer of its name. Any other affects only its own users and the ties to `keys`.
+    /// The device is known to be the only computer of its name. Any other affects only its own users and the ties to `keys`
+    /// and `sent_keys`.
     pub is_authoritative: bool,
+    /// All keys whose secrets the device has sent. A restore may have lost the rotation that leads from one of them to `keys`.
+    pub sent_keys: &'a [KeyId],
     pub accounts: &'a [Account],
     /// Each key with the time of its escrow. Sign-ins from before that time may have been on another disk.
     pub keys: &'a [(KeyId, Timestamp)],
@@ -96,7 +99,9 @@ impl Assignments {
         let source = AssignedBy::Device(device);
         let has_key = |tie: &Tie| keys.iter().any(|(key, _)| *key == tie.key);
         let is_reached = |other: &Assignment| {
-            sign_in.is_authoritative || other.source == source || other.live_ties().any(has_key)
+            sign_in.is_authoritative
+                || other.source == source
+                || other.live_ties().any(|tie| has_key(tie) || sign_in.sent_keys.contains(&tie.key))
         };
         let ago = |days: u32| Timestamp(at.0.saturating_sub(u64::from(days) * DAY_MS));
         let (lapsed_at, counted_since) =
@@ -245,22 +250,23 @@ impl Assignments {
         }
     }
 
-    /// A row may tie nobody to its `key`, and still show a hand-over: it has begun to name its users after the last evidence for
-    /// the holder whom an officer or an agent has named.
-    pub(crate) fn contradict(&mut self, key: KeyId, row: &ImportedRow<'_>, now: Timestamp) {
+    /// A row may tie nobody, and still show a hand-over. It contradicts the earlier imports that gave its `key` to somebody else.
+    /// And it contradicts an officer or an agent if it has begun to name its users after the last evidence for their holder.
+    pub(crate) fn contradict(&mut self, key: Option<KeyId>, row: &ImportedRow<'_>, now: Timestamp) {
         let is_named = |own: &Assignment| row.accounts.iter().any(|account| account.is(own));
-        let named = self
-            .current_mut()
-            .filter(|own| row.names_users && own.source.is_object(row.object) && is_named(own));
-        let named_since = named.map(|own| own.first).max();
-        for other in self
-            .current_mut()
-            .filter(|other| other.holds(key) && !is_named(other) && Some(other.last) < named_since)
-        {
-            if other.source.is_device() {
+        let (end, named_since) = ((now, EndCause::NewerImport), self.named_since(row));
+        if let Some(key) = key {
+            self.end_key(key, end, Some(row.import), |own| {
+                let is_earlier = own.tie(key).is_some_and(|tie| !tie.is_stated_by(row.import));
+                own.source.is_import() && is_earlier && !is_named(own)
+            });
+        }
+        for other in self.current_mut().filter(|other| !is_named(other) && Some(other.last) < named_since) {
+            let holds = row.keys.iter().map(|(key, _)| *key).chain(key).any(|key| other.holds(key));
+            if holds && other.source.is_device() {
                 other.is_resting = true;
-            } else if other.source.is_officer() {
-                (other.end, other.ended_by) = (Some((now, EndCause::NewerImport)), Some(row.import));
+            } else if holds && other.source.is_officer() {
+                (other.end, other.ended_by) = (Some(end), Some(row.import));
             }
         }
     }

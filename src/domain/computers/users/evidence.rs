@@ -92,9 +92,12 @@ impl AccessEdit {
             absent_keys.extend(all.filter(|key| key.is_of_data_drive).map(|key| key.id));
             absent_keys.retain(|id| keys.iter().all(|(key, _)| key != id));
         }
+        let known = self.access.devices.iter().filter(|known| Some(known.id) == device);
+        let sent_keys = known.flat_map(|known| &known.proved).copied().filter(|key| self.has_drive_of(*key));
         let sign_in = SignIn {
             device,
             is_authoritative,
+            sent_keys: &Vec::from_iter(sent_keys),
             accounts: &accounts,
             keys,
             absent_keys: &absent_keys,

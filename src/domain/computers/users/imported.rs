@@ -69,6 +69,10 @@ impl Access {
             Some(object) => self.newest_of_object(object, row.key, all),
             None => Vec::from_iter(own.filter(|own| self.is_newest_of_user(own, all, row.import, &accounts))),
         };
+        // The row of an older key may be from an older file. But a key also looks old if a namesake's rotation has retired it.
+        let is_last_tied =
+            |key| self.current().any(|own| own.live_ties().last().is_some_and(|tie| tie.key == key));
+        let is_current = !keys.is_empty() || row.key.map_or(row.object.is_some(), is_last_tied);
         keys.retain(|key| {
             let is_contested =
                 |object| accounts.iter().any(|account| self.is_contested((object, account), key, all));
@@ -84,13 +88,15 @@ impl Access {
             keys: &Vec::from_iter(keys.iter().map(|key| (key.id, key.made_at))),
             is_spoken_for: row.only_proposes
                 || self.is_assigned_to_others(&keys, &accounts)
-                || self.has_agent_for(rows, row, &keys)?,
+                || self.has_agent_for(rows, &keys)?,
             overrules: row.overrules,
         };
         self.assignments.import(&stated, now);
-        if let Some(key) = row.key {
-            self.assignments.contradict(key, &stated, now);
-            self.end_contradicted(key, &stated, now);
+        if stated.names_users {
+            if is_current {
+                self.assignments.note_mentions(&stated, now);
+            }
+            self.assignments.contradict(row.key, &stated, now);
         }
         if let Some(new) = own.filter(|_| has_new_key) {
             let assigned = self.current().count();
@@ -160,21 +166,15 @@ impl Access {
         others.any(|own| keys.iter().any(|key| own.tie(key.id).is_some()))
     }
 
-    /// Whether an agent that reports users has one of `keys`. After a restore every agent counts, because the sign-ins that it
-    /// has reported may be lost.
-    fn has_agent_for(
-        &self,
-        rows: &dyn Rows,
-        row: &SourceRow<'_>,
-        keys: &[&DriveKey],
-    ) -> Result<bool, StateError> {
-        let has_sign_ins = self.assignments.iter().any(|own| own.source.is_device());
-        // A row without a date or an object may be of a key from before the agent's, however late it comes.
-        if has_sign_ins && row.object.is_none() && keys.iter().any(|key| key.made_at.is_none()) {
+    /// Whether an agent has reported users of the computer. Even a key that it has not sent may be of its disk, because a restore
+    /// may have lost the rotation. While ties are suspended, it is enough that an agent has one of `keys`, because its sign-ins may
+    /// be lost too.
+    fn has_agent_for(&self, rows: &dyn Rows, keys: &[&DriveKey]) -> Result<bool, StateError> {
+        if self.assignments.iter().any(|own| own.source.is_device()) {
             return Ok(true);
         }
         let has_agent = self.reporter.is_some() || !self.devices.is_empty();
-        if !(has_sign_ins || (has_agent && Suspension::since(rows)?.is_some())) {
+        if !has_agent || Suspension::since(rows)?.is_none() {
             return Ok(false);
         }
         for key in keys {
@@ -185,18 +185,6 @@ impl Access {
             }
         }
         Ok(false)
-    }
-
-    /// A row contradicts the earlier imports that gave its `key` to somebody else, even if it ties nobody, and even if its file
-    /// names that person with another key.
-    fn end_contradicted(&mut self, key: KeyId, row: &ImportedRow<'_>, now: Timestamp) {
-        if !row.names_users {
-            return;
-        }
-        self.assignments.end_key(key, (now, EndCause::NewerImport), Some(row.import), |own| {
-            let is_earlier = own.tie(key).is_some_and(|tie| !tie.is_stated_by(row.import));
-            own.source.is_import() && is_earlier && !is_among(own, row.accounts)
-        });
     }
 
     /// A `new` key of a drive may be that of the next owner's installation, so the ties to the older ones end. Those that an

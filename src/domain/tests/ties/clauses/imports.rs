@@ -206,3 +206,20 @@ fn both_users_of_a_shared_computer_keep_its_key_night_after_night() {
         cluster.wait(1);
     }
 }
+
+#[test]
+fn a_source_that_changes_to_a_barred_user_shows_a_hand_over_but_one_that_keeps_them_does_not() {
+    let row = |user| Row::key(PC, 1).object(7).user(user);
+    let mut cluster = Cluster::new();
+    cluster.import([row(ADA)]);
+    cluster.wait(1);
+    assert!(cluster.remove_user(PC, ADA) && cluster.add_user(PC, BEN));
+    for file in [vec![row(ADA)], vec![row(ADA), row(BEN)], vec![row(BEN), row(ADA)], vec![row(BEN)]] {
+        cluster.wait(1);
+        cluster.import(file);
+        assert_eq!((cluster.keys_of(ADA), cluster.keys_of(BEN)), (vec![], vec![1]));
+    }
+    cluster.wait(1);
+    cluster.import([row(ADA)]);
+    assert_eq!((cluster.keys_of(ADA), cluster.keys_of(BEN)), (vec![], vec![]));
+}
