@@ -130,6 +130,11 @@ impl AssignedBy {
         if let Self::Import { object, .. } = self { *object } else { None }
     }
 
+    /// The first import that has named the person, unless all of them are undone.
+    pub(super) fn first_import(&self) -> Option<RequestId> {
+        if let Self::Import { imports, .. } = self { imports.0.first().copied() } else { None }
+    }
+
     /// Whether `import` is one of the imports that the assignment rests on.
     pub fn has_import(&self, import: RequestId) -> bool {
         matches!(self, Self::Import { imports, .. } if imports.0.contains(&import))

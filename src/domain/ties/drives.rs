@@ -25,6 +25,8 @@ pub struct DriveKey {
     pub(crate) made_at: Option<Timestamp>,
     /// That date, or else when it came. The undated keys of one file have the same age, because the order of rows means nothing.
     pub(crate) age: Timestamp,
+    /// The latest that its age can be. It differs only if a salvage has brought the key without the log of its import.
+    latest: Timestamp,
 }
 
 impl DriveKey {
@@ -37,19 +39,23 @@ impl DriveKey {
         let first_import = KeySources::read(rows, key.id)?.claims.first().and_then(|claim| claim.import);
         let log =
             first_import.map(|import| rows.shared::<ImportLog>(&import.row_key())).transpose()?.flatten();
-        let came_at = match log {
-            Some(log) => log.began_at.min(key.escrowed_at),
-            // A salvage brings keys without the log of their import. The day stands in for its beginning.
-            None if first_import.is_some() => Timestamp(key.escrowed_at.0 - key.escrowed_at.0 % DAY_MS),
-            None => key.escrowed_at,
-        };
+        let came_at = log.as_ref().map_or(key.escrowed_at, |log| log.began_at.min(key.escrowed_at));
+        let latest = made_at.unwrap_or(came_at);
+        // Without its log, an import may have begun at any earlier time of that day.
+        let is_vague = made_at.is_none() && first_import.is_some() && log.is_none();
+        let age = if is_vague { Timestamp(latest.0 - latest.0 % DAY_MS) } else { latest };
         let is_of_data_drive = key.kind.opens_volume() && drive.is_some();
-        Ok(Self { id: key.id, drive, is_of_data_drive, made_at, age: made_at.unwrap_or(came_at) })
+        Ok(Self { id: key.id, drive, is_of_data_drive, made_at, age, latest })
+    }
+
+    /// Says that the key has come with an import that began at the time `at`.
+    pub(crate) fn date(&mut self, at: Timestamp) {
+        (self.age, self.latest) = (at, at);
     }
 
     /// Whether `other` shows that this key may be from an earlier installation: it is of the same drive, and not older.
     pub(crate) fn is_outdated_by(&self, other: &Self) -> bool {
-        other.id != self.id && other.drive == self.drive && other.age >= self.age
+        other.id != self.id && other.drive == self.drive && other.latest >= self.age
     }
 
     /// Whether no other of `keys` outdates this one. If the system drive has had several keys, the computer may have been

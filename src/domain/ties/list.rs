@@ -57,7 +57,13 @@ impl Assignments {
     /// in another way since, which nothing would have recorded. The next import that names them with a key ties them again.
     pub(crate) fn undo(&mut self, import: RequestId, now: Timestamp) {
         for own in self.iter_mut() {
-            own.ties.retain_mut(|tie| !tie.imports.undo(import));
+            // A tie that the import has contradicted would keep the next one from making it again.
+            let is_contradicted = |tie: &Tie| {
+                tie.ended_by == Some(import) && matches!(tie.end, Some((_, EndCause::NewerImport)))
+            };
+            own.ties
+                .retain_mut(|tie| !(tie.imports.undo(import) || (own.end.is_none() && is_contradicted(tie))));
+            own.mentions.retain_mut(|mention| !mention.undo(import));
             if let AssignedBy::Import { imports, .. } = &mut own.source
                 && imports.undo(import)
                 && own.ended_by_officer().is_none()

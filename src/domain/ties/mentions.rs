@@ -9,6 +9,7 @@ use super::ImportedRow;
 use super::account::Account;
 use super::assignments::{Assignment, Assignments};
 use crate::callers::reason::EndCause;
+use crate::keys::sources::UNRECORDED;
 
 /// Most mentions of one person on one computer. The oldest is dropped first.
 const MENTIONS_MAX: usize = 32;
@@ -22,6 +23,14 @@ pub struct Mention {
     import: RequestId,
     /// The first import since then that has named somebody else. It may still name this person in another row.
     missed_by: Option<RequestId>,
+}
+
+impl Mention {
+    /// Takes back what `import` has said. Returns whether nothing is left.
+    pub(super) fn undo(&mut self, import: RequestId) -> bool {
+        self.missed_by.take_if(|missed_by| *missed_by == import);
+        self.import == import
+    }
 }
 
 impl Assignments {
@@ -71,8 +80,13 @@ impl Assignments {
         let is_of_source = |own: &&Assignment| own.source.is_object(row.object) || own.source.is_object(None);
         let own = self.iter().filter(is_of_source).rfind(|own| account.has_name_of(own))?;
         let (ended_at, _) = own.end.filter(|(_, cause)| *cause != EndCause::NewerImport)?;
-        let assigned =
-            self.iter().filter(|other| other.source.is_object(row.object)).map(|other| other.first);
+        // This import may name several users, and the upgrade has given all of them its own time.
+        let is_change = |other: &&Assignment| {
+            let first = other.source.first_import();
+            other.source.is_object(row.object)
+                && first.is_some_and(|first| ![row.import, UNRECORDED].contains(&first))
+        };
+        let assigned = self.iter().filter(is_change).map(|other| other.first);
         let mentioned = self.iter().flat_map(|other| &other.mentions).filter(|it| it.object == row.object);
         assigned.chain(mentioned.map(|it| it.since)).all(|at| at <= ended_at).then_some(own.first)
     }

@@ -85,7 +85,7 @@ pub(crate) struct ImportedRow<'a> {
     pub names_users: bool,
     /// The object's newest keys, each with its date if the source has one. Empty in a list of names and users.
     pub keys: &'a [(KeyId, Option<Timestamp>)],
-    /// The row ties nobody: an agent reports users for these keys, an officer has given one to somebody else, or the importer does
+    /// The row ties nobody: an agent reports the users, an officer has given one to somebody else, or the importer does
     /// not vouch for the user.
     pub is_spoken_for: bool,
     /// The import corrects earlier ones.

@@ -147,7 +147,7 @@ impl AccessEdit {
         if let Some(new) =
             keys.iter_mut().find(|own| row.is_new_key && row.key == Some(own.id) && own.made_at.is_none())
         {
-            new.age = import_log::log(context)?.map_or(new.age, |log| log.began_at);
+            new.date(import_log::log(context)?.map_or(new.age, |log| log.began_at));
         }
         Ok(keys)
     }

@@ -170,7 +170,8 @@ impl Access {
     /// may have lost the rotation. While ties are suspended, it is enough that an agent has one of `keys`, because its sign-ins may
     /// be lost too.
     fn has_agent_for(&self, rows: &dyn Rows, keys: &[&DriveKey]) -> Result<bool, StateError> {
-        if self.assignments.iter().any(|own| own.source.is_device()) {
+        if self.assignments.iter().any(|own| own.source.is_device() && !self.is_rejected(own.source.device()))
+        {
             return Ok(true);
         }
         let has_agent = self.reporter.is_some() || !self.devices.is_empty();

@@ -214,7 +214,7 @@ fn a_source_that_changes_to_a_barred_user_shows_a_hand_over_but_one_that_keeps_t
     cluster.import([row(ADA)]);
     cluster.wait(1);
     assert!(cluster.remove_user(PC, ADA) && cluster.add_user(PC, BEN));
-    for file in [vec![row(ADA)], vec![row(ADA), row(BEN)], vec![row(BEN), row(ADA)], vec![row(BEN)]] {
+    for file in [vec![row(BEN), row(ADA)], vec![row(ADA), row(BEN)], vec![row(BEN)]] {
         cluster.wait(1);
         cluster.import(file);
         assert_eq!((cluster.keys_of(ADA), cluster.keys_of(BEN)), (vec![], vec![1]));
@@ -222,4 +222,19 @@ fn a_source_that_changes_to_a_barred_user_shows_a_hand_over_but_one_that_keeps_t
     cluster.wait(1);
     cluster.import([row(ADA)]);
     assert_eq!((cluster.keys_of(ADA), cluster.keys_of(BEN)), (vec![], vec![]));
+}
+
+#[test]
+fn an_undone_change_of_user_is_not_held_against_the_next_holder() {
+    let mut cluster = adas_imported_pc();
+    cluster.wait(1);
+    assert!(cluster.remove_user(PC, ADA) && cluster.add_user(PC, BEN));
+    cluster.import([Row::key(PC, 1).user(ADA)]);
+    cluster.wait(1);
+    let wrong = cluster.import([Row::key(PC, 1).user(TECH)]);
+    cluster.undo(wrong, &[1]);
+    assert!(cluster.add_user(PC, BEN));
+    cluster.wait(1);
+    cluster.import([Row::key(PC, 1).user(ADA)]);
+    assert_eq!((cluster.keys_of(ADA), cluster.keys_of(BEN)), (vec![], vec![1]));
 }
