@@ -25,7 +25,7 @@ use crate::dispatch::{Action, Command, Reply};
 use crate::escrow::Escrow;
 use crate::imports::key_rows::{EscrowAnswer, ImportedKey};
 use crate::keys::sealer::{KeyPlace, Resealed, Sealer, Sealing};
-use crate::keys::{KeyIndex, KeyRecord, KeyringRecord};
+use crate::keys::{KeyRecord, KeyringRecord};
 use crate::policy::commands::SetPolicy;
 use crate::reveals::Reveal;
 use crate::salvage::unapplied::{EntryRows, Unapplied};
@@ -115,8 +115,9 @@ pub fn all_keys(rows: &dyn Rows) -> Vec<KeyRecord> {
 
 /// The ids of the archived keys in `rows`.
 pub fn archived_keys(rows: &dyn Rows) -> Vec<KeyId> {
-    let all: Vec<KeyIndex> = rows.rows(&[], None, usize::MAX).unwrap();
-    all.iter().filter(|index| index.is_archived).map(|index| index.id).collect()
+    let apart: Vec<KeyApart> = rows.rows(&[], None, usize::MAX).unwrap();
+    let archived = apart.iter().filter(|apart| apart.is_archived).map(|apart| apart.stored.key.id);
+    std::collections::BTreeSet::from_iter(archived).into_iter().collect()
 }
 
 /// Makes [`machine`] one that has had as many keys archived as are allowed in the day that begins `at`.

@@ -148,7 +148,7 @@ impl Toy {
         let Some(view) = self.storage.state_after(last).unwrap() else { return Draft::Behind };
         let mut rows = Transaction::over(view);
         let number = take_number(&mut rows, request);
-        Draft::Decided(rows.into_decision(), number)
+        Draft::Decided(rows.into_decision().unwrap(), number)
     }
 
     /// Tries again, as a node does, while nothing was written.

@@ -1,10 +1,11 @@
 //! Tables of encoded rows. This is all that the rules and the store know of each other: the rules read and write through
 //! these traits, the store implements them, and neither depends on the other.
 //!
-//! A table is a number from 1 to 254. Its rows are ordered by the bytes of their keys.
+//! A table is a number from 1 to 253. Its rows are ordered by the bytes of their keys. Some are also found by [terms].
 
 pub mod encoding;
 pub mod record;
+pub mod terms;
 
 use bytes::Bytes;
 
@@ -27,6 +28,14 @@ pub trait Tables {
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Vec<Bytes>, StateError>;
+
+    /// The lowest number of a row that has this [term](terms). No other term may begin with it.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    fn number(&self, term: &[u8]) -> Result<Option<terms::Number>, StateError> {
+        Ok(self.range(terms::INDEX, term, None, 1)?.first().and_then(|entry| entry.last_chunk().copied()))
+    }
 }
 
 /// A state that is being changed. Reads see the writes before them.
@@ -36,6 +45,10 @@ pub trait TablesMut: Tables {
 
     /// Removes the value under `key`, if there is one.
     fn unset(&mut self, table: u8, key: &[u8]);
+
+    /// Notes that a write was left out, because it had to read something first and could not. The changes must then not be
+    /// committed.
+    fn fail(&mut self, error: StateError);
 }
 
 /// A failure of the storage, or a row that does not decode. It is never the fault of a caller.

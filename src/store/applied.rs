@@ -72,5 +72,7 @@ impl Applied {
 #[derive(Debug, Default)]
 pub(super) struct Effect {
     pub changes: Changes,
+    /// The changes of the index.
+    pub entries: Changes,
     pub applied: Applied,
 }

@@ -13,7 +13,8 @@ pub struct ChangedKeys {
 }
 
 impl ChangedKeys {
-    /// The table and the key of each changed row, some of them several times. `None` if any row may have changed.
+    /// The table and the key of each changed row, some of them several times, and of each entry that has left the
+    /// [index](strongroom_rows::terms). `None` if any row may have changed.
     pub fn listed(&self) -> Option<impl Iterator<Item = (u8, &[u8])>> {
         let mut rest = &self.keys[..];
         self.is_listed.then_some(std::iter::from_fn(move || {

@@ -13,6 +13,7 @@ use std::fmt;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use serde::{Deserialize, Serialize};
+use strongroom_rows::terms::INDEX;
 use strongroom_values::ids::LogPosition;
 
 use super::format::{FormatError, KIND_DECISION, VERSION, check_version};
@@ -82,7 +83,7 @@ impl Decision {
 /// Takes the row at the beginning of `rest`; `None` if there is none, or it is malformed.
 pub(super) fn next_row<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], Option<&'a [u8]>)> {
     let (key, value) = (rest.try_get_u32_le().ok()?, rest.try_get_u32_le().ok()?);
-    let key = rest.split_off(..key as usize).filter(|key| matches!(key, [1..=254, ..]))?;
+    let key = rest.split_off(..key as usize).filter(|key| matches!(key, [1..INDEX, ..]))?;
     Some((key, if value == REMOVED { None } else { Some(rest.split_off(..value as usize)?) }))
 }
 
@@ -145,7 +146,7 @@ mod tests {
     fn a_record_that_ends_within_a_row_or_names_no_table_is_refused() {
         let is_whole = |length: &usize| Decision::try_from(Bytes::from_static(&RECORD[..*length])).is_ok();
         assert_eq!(Vec::from_iter((0..RECORD.len()).filter(is_whole)), [18, 31, 41]);
-        for key in [&[][..], &[0, 1], &[255, 1]] {
+        for key in [&[][..], &[0, 1], &[INDEX, 1], &[255, 1]] {
             let decision = Decision::new(LogPosition::default(), &[(key.to_vec().into(), None)].into());
             assert!(Decision::try_from(decision.0).is_err(), "{key:?}");
         }

@@ -16,6 +16,7 @@ use super::applied::Applied;
 use super::compaction::Compaction;
 use super::database::Database;
 use super::database_dir::{self, DatabaseDir};
+use super::index;
 use super::memtable::Changes;
 use super::rebuild::{keep_if_it_has_more, load};
 use super::replaced::HasMore;
@@ -173,12 +174,13 @@ impl Flusher {
         if !sealed.views_are_gone(view_patience) {
             return Err(StoreError::Busy);
         }
-        let changes = sealed.changes();
+        let mut changes = sealed.changes();
+        let entries = index::split_off(&mut changes);
         self.scrub.before_write(&self.database, &changes)?;
         before(&self.database, &changes)?;
         self.database.write(&changes, &sealed.upto)?;
         self.compaction.wrote(&changes, &self.dir);
-        self.shared.forget_oldest();
+        self.shared.forget_oldest(&entries);
         self.waiting_since = Instant::now();
         Ok(true)
     }

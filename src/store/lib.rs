@@ -21,6 +21,8 @@
 //! entry are dropped. Views are therefore for requests. A report scans the database once ([`export`]) into
 //! temporary files ([`spool`]), and its reader, however slow, reads those.
 //!
+//! Some rows are also found by [terms](strongroom_rows::terms). That index is derived from the rows, in memory.
+//!
 //! Tables with a single row stay in the memtable: nearly every entry and request
 //! reads one, and never waits for the disk.
 //!
@@ -74,6 +76,7 @@
 //! | [`log`] | the Raft log, over raft-log |
 //! | [`state_store`] | the replicated state: apply, view, snapshot, install |
 //! | `shared`, `memtable`, `versions`, `database`, `database_dir`, `flusher`, `rebuild`, [`scan`], `scrub` | its parts |
+//! | `index` | finds rows by their terms, in memory |
 //! | `filter` | rows that the database certainly lacks |
 //! | `removal` | removal of large files in small steps |
 //! | [`compaction`] | rewriting the database when its files have grown far beyond its rows |
@@ -113,6 +116,7 @@ pub mod files;
 mod filter;
 mod flusher;
 pub mod format;
+mod index;
 pub mod log;
 mod memtable;
 pub mod metrics;

@@ -60,8 +60,8 @@ impl Replaced {
         &self.path
     }
 
-    /// Opens it for reading. Blocks. Its rows may be damaged.
-    pub fn view(&self) -> Result<View, StoreError> {
+    /// Opens it for reading. Blocks. Its rows may be damaged, and the error beside the view says that its index lacks some.
+    pub fn view(&self) -> Result<(View, Option<StoreError>), StoreError> {
         let database = Database::open(&self.path, CACHE_BYTES)?;
         if let Err(error) = database.read_apart(Database::redo) {
             tracing::warn!(
@@ -70,7 +70,8 @@ impl Replaced {
             );
         }
         let applied = database.read_apart(Database::applied)?.unwrap_or_default();
-        SharedState::new(OpenDatabase::new(database, applied)?, usize::MAX, usize::MAX).view()
+        let (opened, indexed) = OpenDatabase::in_part(database, applied)?;
+        Ok((SharedState::new(opened, usize::MAX, usize::MAX).view()?, indexed.err()))
     }
 
     /// Removes it. Blocks.

@@ -19,9 +19,11 @@ const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Takes the table, the key and the value of a row.
 pub type PutRow<'a> = &'a mut dyn FnMut(u8, &[u8], Vec<u8>);
+/// The table, the key and the value of a row; `None` behind the last one.
+pub type NextRow<'a> = Option<(u8, &'a [u8], &'a [u8])>;
 
 impl View {
-    /// A state at the same position with the rows that `convert` makes of the table, the key and the value of each row here.
+    /// A state at the same position with the rows that `convert` makes of each row here, and of their end.
     /// It must make no key twice. The copy is in a new folder in `parent`, which goes with its last view. Blocks.
     ///
     /// `on_damage` gets each error of `convert`, and one that ends the reading early. Unless it returns that error, the copy
@@ -32,7 +34,7 @@ impl View {
     pub fn rewritten(
         &self,
         parent: &Path,
-        mut convert: impl FnMut(u8, &[u8], &[u8], PutRow<'_>) -> Result<(), StateError>,
+        mut convert: impl FnMut(NextRow<'_>, PutRow<'_>) -> Result<(), StateError>,
         mut on_damage: impl FnMut(StoreError) -> Result<(), StoreError>,
     ) -> Result<Self, StoreError> {
         let folder = temporary_folder(parent)?;
@@ -40,10 +42,13 @@ impl View {
         let (mut applied, mut batch) =
             (Applied { position: self.at_rest()?.position, ..Applied::default() }, Changes::new());
         let mut rows = self.database.rows();
-        while let Some((key, value)) =
-            unless_damaged(|| rows.next().transpose()).or_else(|error| on_damage(error).map(|()| None))?
-        {
-            let converted = convert(key[0], &key[1..], &value, &mut |table, key, value| {
+        let mut has_more = true;
+        while has_more {
+            let row = unless_damaged(|| rows.next().transpose())
+                .or_else(|error| on_damage(error).map(|()| None))?;
+            has_more = row.is_some();
+            let row = row.as_ref().map(|(key, value)| (key[0], &key[1..], &value[..]));
+            let converted = convert(row, &mut |table, key, value| {
                 let key = short_key(table, key).into_vec();
                 applied.change(&key, None, Some(&value));
                 batch.insert(key.into(), Some(value.into()));
@@ -98,7 +103,8 @@ mod tests {
     }
 
     /// Moves `b` to table 2, and fails on any other value.
-    fn convert(_: u8, key: &[u8], value: &[u8], put: PutRow<'_>) -> Result<(), StateError> {
+    fn convert(row: NextRow<'_>, put: PutRow<'_>) -> Result<(), StateError> {
+        let Some((_, key, value)) = row else { return Ok(()) };
         (value == b"b").then(|| put(2, key, b"B".to_vec())).ok_or_else(|| StateError("undecodable".into()))
     }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
+use strongroom_rows::terms::INDEX;
 use strongroom_util::mutex::lock;
 
 use super::StoreError;
@@ -12,8 +13,9 @@ use super::applied::{Applied, Effect};
 use super::changed::ChangedKeys;
 use super::database::Database;
 use super::digest::{Digest, RECENT_MAX};
+use super::index::Index;
 use super::memtable::{Changes, Generation, Memtable, changed_bytes};
-use super::view::View;
+use super::view::{LastNumber, View};
 use crate::metrics::{Reader, StateWork};
 
 /// With less space than this on the disk, generations are small. A large one may rewrite hundreds of
@@ -28,13 +30,24 @@ pub(super) struct OpenDatabase {
     pub applied: Applied,
     /// See [`Database::only_rows`].
     pub only_rows: Changes,
+    pub index: Index,
 }
 
 impl OpenDatabase {
-    /// Reads the only rows of a database at `applied`.
+    /// Reads the only rows of a database at `applied`, and builds its index.
     pub fn new(database: Database, applied: Applied) -> Result<Self, StoreError> {
+        let (opened, indexed) = Self::in_part(database, applied)?;
+        indexed.map(|()| opened)
+    }
+
+    /// As [`OpenDatabase::new`], but the index may lack the rows of damaged blocks. The second result says so.
+    pub fn in_part(
+        database: Database,
+        applied: Applied,
+    ) -> Result<(Self, Result<(), StoreError>), StoreError> {
         let only_rows = database.read_apart(Database::only_rows)?;
-        Ok(Self { database, applied, only_rows })
+        let (index, indexed) = Index::of(&database);
+        Ok((Self { database, applied, only_rows, index }, indexed))
     }
 }
 
@@ -56,6 +69,7 @@ struct CurrentState {
     applied: Applied,
     /// `None` once closed.
     database: Option<Database>,
+    index: Index,
     memtable: Memtable,
     changed: ChangedKeys,
     /// The digests after the last entries, the newest last.
@@ -67,10 +81,11 @@ struct CurrentState {
 }
 
 impl CurrentState {
-    fn new(OpenDatabase { database, applied, only_rows }: OpenDatabase) -> Self {
+    fn new(OpenDatabase { database, applied, only_rows, index }: OpenDatabase) -> Self {
         Self {
             applied,
             database: Some(database),
+            index,
             memtable: Memtable::new(only_rows),
             changed: ChangedKeys::default(),
             recent: VecDeque::new(),
@@ -83,7 +98,17 @@ impl CurrentState {
         let database = self.database.clone().ok_or(StoreError::Closed)?;
         let (rows, epoch) = self.memtable.share();
         let reads = (work.reads.clone(), Reader::Other);
-        Ok(View { database, position: self.applied.position, rows, reads, _epoch: epoch, _folder: None })
+        let (index, position) = (self.index.clone(), self.applied.position);
+        Ok(View {
+            database,
+            index,
+            position,
+            rows,
+            reads,
+            last_number: LastNumber::default(),
+            _epoch: epoch,
+            _folder: None,
+        })
     }
 }
 
@@ -136,12 +161,14 @@ impl SharedState {
     }
 
     /// Makes the whole effect of an entry visible at once. Returns whether that sealed a generation.
-    pub fn commit(&self, effect: Effect) -> bool {
+    pub fn commit(&self, mut effect: Effect) -> bool {
         self.work.written_rows.inc_by(effect.changes.len() as u64);
         self.work.written_bytes.inc_by(changed_bytes(&effect.changes) as u64);
+        effect.changes.append(&mut effect.entries);
         let mut state = self.lock();
         state.memtable.put(&effect.changes);
-        effect.changes.keys().for_each(|key| state.changed.note(key));
+        let noted = effect.changes.iter().filter(|(key, change)| key[0] != INDEX || change.is_none());
+        noted.for_each(|(key, _)| state.changed.note(key));
         state.applied = effect.applied;
         if state.recent.len() == RECENT_MAX {
             state.recent.pop_front();
@@ -186,8 +213,10 @@ impl SharedState {
         self.lock().memtable.newest_sealed()
     }
 
-    /// Drops the oldest generation, which is in the database now.
-    pub fn forget_oldest(&self) {
+    /// Drops the oldest generation, whose rows are in the database now, and keeps its `entries` in the index.
+    pub fn forget_oldest(&self, entries: &Changes) {
+        let index = self.lock().index.clone();
+        index.write(entries);
         self.lock().memtable.forget_oldest();
         self.space.notify_all();
     }

@@ -4,13 +4,15 @@ use std::cell::RefCell;
 
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
+use strongroom_rows::terms::{INDEX, INDEXED, Number};
 use strongroom_rows::{StateError, Tables, TablesMut};
 
 use super::StoreError;
 use super::database::ShortKey;
 use super::decision::{Decision, ROW_HEADER_BYTES};
+use super::index;
 use super::memtable::{Changes, RowChange, is_only_row};
-use super::view::{PrefixRange, View, short_key};
+use super::view::{PrefixRange, View, entries_of, short_key};
 
 /// The rows that a transaction writes share buffers of this size.
 const WRITTEN_BUFFER_BYTES: usize = 4 * 1024;
@@ -19,6 +21,10 @@ const WRITTEN_BUFFER_BYTES: usize = 4 * 1024;
 pub struct Transaction {
     pub(super) view: View,
     pub(super) changes: Changes,
+    /// The changes of the index that follow from them.
+    entries: Changes,
+    /// Why a change is missing, if one is.
+    failure: Option<String>,
     /// See [`Transaction::changed_bytes`].
     changed_bytes: usize,
     /// The [bits](table_bit) of the tables in `changes`. Most reads are of other tables.
@@ -37,6 +43,8 @@ impl Transaction {
         Self {
             view,
             changes: Changes::new(),
+            entries: Changes::new(),
+            failure: None,
             changed_bytes: 0,
             changed_tables: 0,
             read: RefCell::default(),
@@ -47,6 +55,7 @@ impl Transaction {
 
     /// Makes the changes of `decision`, whatever state that was made on. This is for reading what is left of a log.
     pub fn include(&mut self, decision: &Decision) {
+        self.note_entries(entries_of(decision, |key| self.value_at(key)));
         decision.changes().for_each(|(key, change)| self.change(key, change));
     }
 
@@ -61,14 +70,23 @@ impl Transaction {
     }
 
     /// Its changes, for the log entry directly behind its view. Rows that it has read and then written unchanged are left out.
-    pub fn into_decision(self) -> Decision {
+    ///
+    /// # Errors
+    /// [`StateError`] if a write was left out.
+    pub fn into_decision(self) -> Result<Decision, StateError> {
+        self.check()?;
         let Self { view, mut changes, read, .. } = self;
         let read = read.into_inner();
         changes.retain(|key, after| match is_only_row(key) {
             true => view.rows.get(key).as_ref() != Some(after),
             false => read.get(&key[..]) != Some(after),
         });
-        Decision::new(view.position.unwrap_or_default(), &changes)
+        Ok(Decision::new(view.position.unwrap_or_default(), &changes))
+    }
+
+    /// Fails if a write was left out, because it had to read a row first and could not.
+    pub fn check(&self) -> Result<(), StateError> {
+        self.failure.as_deref().map_or(Ok(()), |why| Err(StateError(why.into())))
     }
 
     /// The value under the key of a row.
@@ -87,6 +105,31 @@ impl Transaction {
         let value = self.view.value_at(key)?;
         self.read.borrow_mut().insert(ShortKey::from(key), value.clone());
         Ok(value)
+    }
+
+    /// Changes one row, and the index with it.
+    fn write(&mut self, key: Bytes, change: RowChange) {
+        if INDEXED.contains(&key[0]) {
+            self.note_entries(self.value_at(&key).map(|before| {
+                let mut entries = Changes::new();
+                index::derive(&mut entries, &key, before.as_deref(), change.as_deref());
+                entries
+            }));
+        }
+        self.change(key, change);
+    }
+
+    fn note_entries(&mut self, entries: Result<Changes, StoreError>) {
+        match entries {
+            Ok(entries) if entries.is_empty() => {}
+            Ok(entries) => {
+                self.view
+                    .last_number
+                    .forget_unless(|term| entries.keys().all(|key| !key[1..].starts_with(term)));
+                self.entries.extend(entries);
+            }
+            Err(error) => self.fail(error.into()),
+        }
     }
 
     fn change(&mut self, key: Bytes, change: RowChange) {
@@ -118,8 +161,16 @@ impl Tables for Transaction {
         limit: usize,
     ) -> Result<Vec<Bytes>, StateError> {
         let is_changed = self.changed_tables & table_bit(table) != 0;
-        let changes = if is_changed { &self.changes } else { &Changes::new() };
+        let changes = match table {
+            INDEX => &self.entries,
+            _ if is_changed => &self.changes,
+            _ => &Changes::new(),
+        };
         Ok(self.view.values_in(&PrefixRange::new(table, prefix, after), changes, limit)?)
+    }
+
+    fn number(&self, term: &[u8]) -> Result<Option<Number>, StateError> {
+        Ok(self.view.number_with(term, &self.entries)?)
     }
 }
 
@@ -135,10 +186,14 @@ impl TablesMut for Transaction {
         }
         written.extend_from_slice(encoded);
         let (key, value) = (written.split_to(1 + key.len()).freeze(), written.split().freeze());
-        self.change(key, Some(value));
+        self.write(key, Some(value));
     }
 
     fn unset(&mut self, table: u8, key: &[u8]) {
-        self.change(short_key(table, key).into_vec().into(), None);
+        self.write(short_key(table, key).into_vec().into(), None);
+    }
+
+    fn fail(&mut self, error: StateError) {
+        self.failure.get_or_insert_with(|| error.0.to_string());
     }
 }

@@ -2,17 +2,21 @@
 
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use strongroom_rows::terms::{self, INDEX, Number};
 use strongroom_rows::{StateError, Tables};
 use strongroom_util::metrics::Counters;
+use strongroom_util::mutex::lock;
 use strongroom_values::ids::LogPosition;
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
 use super::database::{Database, ShortKey};
+use super::decision::Decision;
 use super::format::Payload;
+use super::index::{self, Index};
 use super::memtable::{Changes, Epoch, MemtableRows, is_only_row};
 use crate::metrics::Reader;
 
@@ -22,13 +26,31 @@ use crate::metrics::Reader;
 #[derive(Clone)]
 pub struct View {
     pub(super) database: Database,
+    pub(super) index: Index,
     pub(super) position: Option<LogPosition>,
     pub(super) rows: Arc<MemtableRows>,
     /// Where its reads are counted, and for whom.
     pub(super) reads: (Counters<Reader>, Reader),
+    pub(super) last_number: LastNumber,
     pub(super) _epoch: Epoch,
     /// The folder of a [temporary copy](View::rewritten).
     pub(super) _folder: Option<Arc<tempfile::TempDir>>,
+}
+
+/// The last term whose number was looked up. Each row of a computer is found by the same term, and they are read together.
+#[derive(Default)]
+pub(super) struct LastNumber(Mutex<Option<(ShortKey, Option<Number>)>>);
+
+impl LastNumber {
+    pub fn forget_unless(&mut self, is_unchanged: impl FnOnce(&[u8]) -> bool) {
+        lock(&self.0).take_if(|(term, _)| !is_unchanged(term));
+    }
+}
+
+impl Clone for LastNumber {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
 }
 
 impl View {
@@ -50,12 +72,17 @@ impl View {
         for (position, payload) in entries {
             check_follows(self.position, position, &payload, true)?;
             if let Payload::Decision(decision) = payload {
+                let mut entries = entries_of(&decision, |key| {
+                    changes.get(key).map_or_else(|| self.uncounted(key), |change| Ok(change.clone()))
+                })?;
                 changes.extend(decision.changes());
+                changes.append(&mut entries);
             }
             self.position = Some(position);
         }
         if !changes.is_empty() {
             Arc::make_mut(&mut self.rows).cover(&changes);
+            self.last_number = LastNumber::default();
         }
         Ok(self)
     }
@@ -69,12 +96,13 @@ impl View {
         position: LogPosition,
     ) -> Result<Effect, StoreError> {
         let mut changes = Changes::from_iter(changes);
-        let mut failure = Ok(());
+        let (mut entries, mut failure) = (Changes::new(), Ok(()));
         changes.retain(|key, after| match self.value_at(key) {
             // An unchanged row needs no hash, and no place in the memtable.
             Ok(before) if before == *after => false,
             Ok(before) => {
                 applied.change(key, before.as_deref(), after.as_deref());
+                index::derive(&mut entries, key, before.as_deref(), after.as_deref());
                 true
             }
             Err(error) => {
@@ -83,7 +111,7 @@ impl View {
             }
         });
         applied.advance(position);
-        failure.map(|()| Effect { changes, applied })
+        failure.map(|()| Effect { changes, entries, applied })
     }
 
     /// This view, with its reads counted for `reader`.
@@ -101,6 +129,10 @@ impl View {
         if !is_only_row(key) {
             self.count_read();
         }
+        self.uncounted(key)
+    }
+
+    fn uncounted(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.rows.get(key) {
             Some(change) => Ok(change),
             None => unless_damaged(|| self.database.get(key)),
@@ -115,46 +147,73 @@ impl View {
         changes: &Changes,
         limit: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
+        if range.prefix[0] == INDEX {
+            let keys = self.index.keys(range.bounds().0, &range.prefix);
+            let entries = self.merge(range, changes, keys.map(|key| Ok((key, Bytes::new()))), limit)?;
+            return Ok(entries.into_iter().map(|(key, _)| key.slice(1..)).collect());
+        }
         self.count_read();
-        unless_damaged(|| self.merge(range, changes, limit))
+        let (lower, upper) = range.bounds();
+        let stored =
+            (!self.database.filter.lacks_prefix(&range.prefix)).then(|| self.database.between(lower, upper));
+        let rows = unless_damaged(|| self.merge(range, changes, stored.into_iter().flatten(), limit))?;
+        Ok(rows.into_iter().map(|(_, value)| value).collect())
     }
 
-    fn merge(&self, range: &PrefixRange, changes: &Changes, limit: usize) -> Result<Vec<Bytes>, StoreError> {
-        let bounds = || (range.lower.as_ref().map(ShortKey::as_slice), Bound::Excluded(range.end.as_slice()));
-        let mut changed = changes.range::<[u8], _>(bounds()).peekable();
-        let mut overlaid = self.rows.first(bounds());
-        let in_database = || self.database.between(bounds().0, bounds().1);
-        let mut resting = (!self.database.filter.lacks_prefix(&range.prefix))
-            .then(in_database)
-            .into_iter()
-            .flatten()
-            .peekable();
-        let mut values = Vec::new();
-        while values.len() < limit {
-            let database_key = match resting.peek() {
-                Some(Ok((key, _))) => Some(key.clone()),
-                Some(Err(_)) => return resting.next().transpose().map(|_| values),
+    fn merge(
+        &self,
+        range: &PrefixRange,
+        changes: &Changes,
+        stored: impl Iterator<Item = Result<(Bytes, Bytes), StoreError>>,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+        let mut changed = changes.range::<[u8], _>(range.bounds()).peekable();
+        let (mut overlaid, mut stored) = (self.rows.first(range.bounds()), stored.peekable());
+        let mut rows = Vec::new();
+        while rows.len() < limit {
+            let stored_key = match stored.peek() {
+                Some(Ok((key, _))) => Some(key),
+                Some(Err(_)) => return stored.next().transpose().map(|_| rows),
                 None => None,
             };
-            let keys = [
-                changed.peek().map(|(key, _)| *key),
-                overlaid.as_ref().map(|(key, _)| key),
-                database_key.as_ref(),
-            ];
+            let keys =
+                [changed.peek().map(|(key, _)| *key), overlaid.as_ref().map(|(key, _)| key), stored_key];
             let Some(key) = keys.into_iter().flatten().min().cloned() else { break };
             let change = changed.next_if(|(at, _)| **at == key).map(|(_, change)| change.clone());
             let slot = overlaid.take_if(|(at, _)| *at == key).map(|(_, change)| change);
-            if slot.is_some() {
-                overlaid = self.rows.first((Bound::Excluded(&key), bounds().1));
-            }
-            let row = resting.next_if(|row| row.as_ref().is_ok_and(|(at, _)| *at == key));
-            let row = row.transpose()?.map(|(_, value)| Some(value));
-            if let Some(Some(value)) = change.or(slot).or(row) {
-                values.push(value);
+            let row = stored.next_if(|row| row.as_ref().is_ok_and(|(at, _)| *at == key));
+            let (is_overlaid, row) = (slot.is_some(), row.transpose()?.map(|(_, value)| Some(value)));
+            rows.extend(change.or(slot).or(row).flatten().map(|value| (key.clone(), value)));
+            if is_overlaid && rows.len() < limit {
+                overlaid = self.rows.first((Bound::Excluded(&key), range.bounds().1));
             }
         }
-        Ok(values)
+        Ok(rows)
     }
+
+    /// As [`Tables::number`], with `changes` over the entries of this view.
+    pub(super) fn number_with(&self, term: &[u8], changes: &Changes) -> Result<Option<Number>, StoreError> {
+        let mut last = lock(&self.last_number.0);
+        if let Some((_, number)) = last.as_ref().filter(|(last, _)| last[..] == *term) {
+            return Ok(*number);
+        }
+        let entries = self.values_in(&PrefixRange::new(INDEX, term, None), changes, 1)?;
+        let number = entries.first().and_then(|entry| entry.last_chunk().copied());
+        *last = Some((term.into(), number));
+        Ok(number)
+    }
+}
+
+/// The changes of the index by `decision`. `before` gives the value that a row has before it.
+pub(super) fn entries_of(
+    decision: &Decision,
+    before: impl Fn(&[u8]) -> Result<Option<Bytes>, StoreError>,
+) -> Result<Changes, StoreError> {
+    let mut entries = Changes::new();
+    for (key, after) in decision.rows().filter(|(key, _)| terms::INDEXED.contains(&key[0])) {
+        index::derive(&mut entries, key, before(key)?.as_deref(), after);
+    }
+    Ok(entries)
 }
 
 /// Checks that the entry at `position` may be applied to a state that stands at `last`. A skipped entry would be missing
@@ -216,6 +275,10 @@ impl PrefixRange {
         };
         Self { prefix: first, lower, end }
     }
+
+    pub(super) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
+        (self.lower.as_ref().map(ShortKey::as_slice), Bound::Excluded(&self.end))
+    }
 }
 
 /// The key of a row among those of all tables: the number of the table, then the key within it.
@@ -244,6 +307,10 @@ impl Tables for View {
         limit: usize,
     ) -> Result<Vec<Bytes>, StateError> {
         Ok(self.values_in(&PrefixRange::new(table, prefix, after), &Changes::new(), limit)?)
+    }
+
+    fn number(&self, term: &[u8]) -> Result<Option<Number>, StateError> {
+        Ok(self.number_with(term, &Changes::new())?)
     }
 }
 

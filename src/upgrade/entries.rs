@@ -214,6 +214,8 @@ impl TablesMut for DryRun<'_> {
     fn set(&mut self, _: u8, _: &[u8], _: &dyn Fn(&mut Vec<u8>)) {}
 
     fn unset(&mut self, _: u8, _: &[u8]) {}
+
+    fn fail(&mut self, _: StateError) {}
 }
 
 /// The keys as `command` would have stored them, unless it was refused.

@@ -31,7 +31,9 @@ use strongroom_util::task::spawn_blocking;
 pub use self::cut_over::CutOver;
 pub use self::directory::{KeepTail, convert, is_earlier};
 pub use self::entries::OldEntry;
-pub use self::load::{cut_off_keys, decode_row, is_of_earlier_release, keys_in_row, loaded, loaded_in_part};
+pub use self::load::{
+    TABLES_WITH_KEYS, cut_off_keys, decode_row, is_of_earlier_release, keys_in_row, loaded, loaded_in_part,
+};
 pub use self::old_log::{Comparable, comparable_upto};
 pub use self::replay::{Replay, converted, readable};
 

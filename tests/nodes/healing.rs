@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use strongroom_client::Deposit;
-use strongroom_domain::keys::KeyIndex;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::state::Row;
 use strongroom_protocol::proto::{Consistency, FindRequest, NodeStatus, StatusResponse};
 use strongroom_store::applied::Applied;
@@ -67,13 +67,13 @@ fn row_hash(key: &[u8], value: &[u8]) -> [u64; 4] {
     })
 }
 
-/// Removes the record of a key from a stopped node's database. With `unnoticed`, the database's own metadata is
+/// Removes the record of a key's computer from a stopped node's database. With `unnoticed`, the database's own metadata is
 /// adjusted to match, as if applying had gone wrong. The node cannot detect that alone.
 fn lose_key(data: &Path, key: KeyId, unnoticed: bool) {
     let stopped = StoppedDatabase::open(&database(data));
-    let is_record =
-        |row: &[u8]| row[0] == KeyIndex::TABLE as u8 && row.windows(16).any(|part| part == key.0.as_bytes());
-    let found = stopped.rows().into_iter().find(|(row, _)| is_record(row));
+    let has_id = |value: &[u8]| value.windows(16).any(|part| part == key.0.as_bytes());
+    let found =
+        stopped.rows().into_iter().find(|(row, value)| row[0] == Computer::TABLE as u8 && has_id(value));
     let (row, value) = found.expect("the record of the key");
     let mut applied: Applied = format::decode(&stopped.applied()).expect("decodes");
     for (lane, hash) in applied.digest.0.iter_mut().zip(row_hash(&row, &value)) {

@@ -6,7 +6,6 @@ use super::names::{MachineName, NamedMachine, machines_of_host, reported_names, 
 use super::need::names::may_give_domain;
 use super::reported::{LastContact, LastReport};
 use super::{Computer, lookup, past};
-use crate::computers::UserMachine;
 use crate::computers::names::aliases;
 use crate::context::Context;
 use crate::import_log;
@@ -123,7 +122,6 @@ pub(crate) fn delete(state: &mut dyn State, id: &MachineId) -> Result<(), StateE
     for name in aliases::index_rows(state, id)?.into_iter().chain(aliases::name_rows(access)) {
         state.delete::<MachineName>(&name.key());
     }
-    access.indexed_users().values().for_each(|row| state.delete::<UserMachine>(&row.key()));
     state.delete::<Computer>(&id.row_key());
     Ok(())
 }

@@ -1,9 +1,10 @@
-//! Changes the users, devices and names of a computer, and keeps what follows from them in step, such as the [`UserMachine`]
-//! index.
+//! Changes the users, devices and names of a computer, and keeps what follows from them in step, such as its
+//! [past].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use strongroom_values::ids::{DeviceId, MachineId, Role, Timestamp, VolumeId};
+use strongroom_values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
 
 use super::devices::drives::ObsoleteKeys;
 use super::devices::{Sender, agent_record};
@@ -15,7 +16,7 @@ use super::need::keep;
 use super::past::{self, Fact, Users};
 use super::reported::MachineReport;
 use super::users::guard::UsersBefore;
-use super::{Access, Computer, UserMachine, change, lookup};
+use super::{Access, Computer, change, lookup};
 use crate::callers::reason::EndCause;
 use crate::computers::keys_of;
 use crate::context::Context;
@@ -168,7 +169,7 @@ impl AccessEdit {
         if access == *before {
             return Ok(());
         }
-        update_user_index(context, &access)?;
+        note_former_users(context, &access)?;
         past::note_access(context.state, (before, &access), context.at)?;
         agent_record::follow_access(context, &access)?;
         change(context.state, id, |computer| computer.access = access)?;
@@ -189,21 +190,16 @@ pub(crate) fn edit<T>(
     Ok(result)
 }
 
-fn update_user_index(context: &mut Context<'_>, access: &Access) -> Result<(), StateError> {
+fn note_former_users(context: &mut Context<'_>, access: &Access) -> Result<(), StateError> {
     let (id, stored) = (&access.machine, lookup::required(context.state, &access.machine)?);
-    let (before, after) = (stored.access.indexed_users(), access.indexed_users());
-    let (former, shown) = (Users::of(&stored.access), access.users());
+    let (former, present) = (Users::of(&stored.access), Users::of(access));
+    let folded =
+        |users: &Users| BTreeSet::from_iter(users.shown.iter().chain(&users.others).map(UserName::folded));
     // A change of the order alone, as with every sign-in, is not worth a row.
-    let is_shown_alike =
-        shown.len() == former.shown.len() && shown.iter().all(|user| former.shown.contains(user));
-    if !(is_shown_alike && before.keys().eq(after.keys())) {
+    let is_shown_alike = present.shown.len() == former.shown.len()
+        && present.shown.iter().all(|user| former.shown.contains(user));
+    if !(is_shown_alike && folded(&former) == folded(&present)) {
         past::note(context.state, id, Fact::Users(former), context.at)?;
-    }
-    for (_, gone) in before.iter().filter(|(name, _)| !after.contains_key(*name)) {
-        context.state.delete::<UserMachine>(&gone.key());
-    }
-    for (_, row) in after.iter().filter(|(name, _)| !before.contains_key(*name)) {
-        context.state.put_new(row);
     }
     Ok(())
 }

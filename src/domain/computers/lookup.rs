@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_values::ids::{MachineId, RequestId};
+use strongroom_values::ids::{MachineId, RequestId, UserName};
 use strongroom_values::inventory::Description;
-use strongroom_values::typed::lower;
 
 use super::exemption::Exemption;
 use super::reported::history::CHANGES_MAX;
 use super::reported::{ComplianceChange, ComplianceRecord, LastContact, LastReport, VolumeReport};
-use super::{Access, Computer, UserMachine};
+use super::{Access, Computer};
 use crate::context::Context;
+use crate::state::terms::{Hit, TermKind, machines_with};
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// The computer with this id.
@@ -29,15 +29,33 @@ pub(crate) fn is_known(rows: &dyn Rows, id: &MachineId) -> Result<bool, StateErr
     Ok(machine(rows, id)?.is_some())
 }
 
-/// The first `limit` domains that users of machines have, in alphabetical order. This reads one row for each.
+/// The term by which the computers of `user` are found.
+pub(crate) fn user_term(user: &UserName) -> Vec<u8> {
+    TermKind::User.of(&[user.folded().as_bytes(), &[0]])
+}
+
+/// At most `limit` computers that list `user` under this name, in the order of their ids.
+pub fn of_user(rows: &dyn Rows, user: &UserName, limit: usize) -> Result<Vec<MachineId>, StateError> {
+    machines_with(rows, &user_term(user), limit)
+}
+
+/// The first `limit` domains that users of machines have, in alphabetical order. This reads one computer for each.
 pub fn user_domains(rows: &dyn Rows, limit: usize) -> Result<Vec<String>, StateError> {
     let (mut domains, mut after) = (Vec::new(), None);
     while domains.len() < limit
-        && let Some(UserMachine { user, .. }) = rows.rows_of_all(after.as_deref(), 1)?.pop()
+        && let Some(Hit { term, machine, .. }) =
+            rows.rows_of_all(&TermKind::User.of(&[]), after.as_deref(), 1)?.pop()
     {
         // No name has the byte 0xff, so this comes after every user of the domain.
-        after = Some([lower(user.domain()).as_bytes(), b"\\\xff"].concat());
-        domains.push(user.domain().to_owned());
+        let domain = term.split_inclusive(|byte| *byte == b'\\').next().unwrap_or_default();
+        after = Some([domain, &[u8::MAX]].concat());
+        // The term has lost the domain's capitals.
+        let users = rows
+            .rows_of_all::<Computer>(&machine.row_key(), None, 1)?
+            .pop()
+            .map(|own| own.access.user_names());
+        let user = users.into_iter().flatten().find(|user| user_term(user) == term);
+        domains.extend(user.map(|user| user.domain().to_owned()));
     }
     Ok(domains)
 }

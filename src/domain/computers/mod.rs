@@ -38,9 +38,6 @@ pub mod row;
 pub mod scope;
 pub(crate) mod users;
 
-use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{MachineId, UserName};
-
 pub use self::access::Access;
 pub use self::events::ComputerEvent;
 pub use self::keys::stored::{
@@ -49,37 +46,13 @@ pub use self::keys::stored::{
 };
 pub use self::lookup::{
     access, compliance, compliance_changes, exemption, inventory, is_last_report, last_contact, last_report,
-    machine, required, user_domains,
+    machine, of_user, required, user_domains,
 };
 pub(crate) use self::lookup::{access_of, reported_volumes, source_ids_of, stated_ids_of};
 pub use self::row::{Computer, change};
 pub use self::users::ListedObject;
-use crate::state::rows::{joined, row, terminated};
 
 /// Most users that come with a salvaged key.
 pub const USERS_PER_MACHINE_MAX: usize = 64;
 /// The maximum number of computers in one command.
 pub const MACHINES_PER_ENTRY_MAX: usize = 256;
-
-/// Index row: a machine of a user.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UserMachine {
-    /// The user.
-    pub user: UserName,
-    /// A machine on which the user was seen.
-    pub machine: MachineId,
-}
-
-impl UserMachine {
-    /// The row keys of all machines of `user` begin with this.
-    pub fn prefix(user: &UserName) -> Vec<u8> {
-        terminated(&user.folded())
-    }
-
-    /// The row key for `user` and `machine`.
-    pub fn row_key(user: &UserName, machine: &MachineId) -> Vec<u8> {
-        joined(Self::prefix(user), machine.as_str().as_bytes())
-    }
-}
-
-row!(UserMachine, UserMachine, |row| Self::row_key(&row.user, &row.machine), of machine);

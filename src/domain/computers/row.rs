@@ -19,6 +19,7 @@ use strongroom_values::inventory::Description;
 use super::Access;
 use super::devices::agent_record::AgentRecord;
 use super::keys::stored::KEYS_IN_ROW_MAX;
+use super::lookup::user_term;
 use super::reported::ComplianceRecord;
 use crate::keys::StoredKey;
 use crate::state::rows::row;
@@ -87,6 +88,10 @@ impl Computer {
         }
     }
 
+    fn found_by(&self) -> Vec<Vec<u8>> {
+        self.key_terms().chain(self.access.user_names().iter().map(user_term)).collect()
+    }
+
     /// The keys that can be read in an encoded row, which may be damaged anywhere behind its id.
     pub fn keys_in(encoded: &[u8]) -> Vec<StoredKey> {
         let Ok((id,)) = record::decode_start(encoded) else { return Vec::new() };
@@ -144,7 +149,7 @@ fn with_machine(mut keys: Vec<StoredKey>, id: &MachineId) -> Vec<StoredKey> {
     keys
 }
 
-row!(Computer, Computer, |computer| computer.id.row_key(), of id);
+row!(Computer, Computer, |computer| computer.id.row_key(), of id; found by Self::found_by);
 
 #[cfg(test)]
 mod tests {

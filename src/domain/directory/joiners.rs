@@ -1,18 +1,18 @@
 //! Passes a user name on to a new account: the former name of a [renamed user](super::renames), or the name
 //! of an account that was deleted.
 
-use strongroom_values::ids::{Timestamp, UserName};
+use strongroom_values::ids::{MachineId, Timestamp, UserName};
 
 use super::names::may_link;
 use crate::computers::edit::edit;
-use crate::computers::{MACHINES_PER_ENTRY_MAX, UserMachine};
+use crate::computers::{self, MACHINES_PER_ENTRY_MAX};
 use crate::context::{ApplyError, Context};
 use crate::people::accounts::ImportedAccount;
 use crate::people::invitations::revoke;
 use crate::people::leavers::Disabled;
 use crate::people::{self, Person, UserNames, departures};
 use crate::policy;
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::state::{Rows, StateError};
 
 /// If a new `account` has names that are former names of other people, takes the names from those people and adds the
 /// people to `changed`. Returns false if the change is waiting for approval.
@@ -57,10 +57,8 @@ pub(super) fn free_former_names(
         if !may_link(context, Some(&holder), &renamed, None)? {
             return Ok(false);
         }
-        for row in machines {
-            edit(context, &row.machine, |computer| {
-                computer.assignments.rename_user(&row.user, current_name, until)
-            })?;
+        for (machine, form) in machines {
+            edit(context, &machine, |computer| computer.assignments.rename_user(&form, current_name, until))?;
         }
         let freed = std::slice::from_ref(name);
         revoke::end_self_service(context, freed)?;
@@ -80,12 +78,13 @@ fn is_contested(rows: &dyn Rows, name: &UserName, holder: &Person) -> Result<boo
 }
 
 /// The computers that are assigned under the former `name`, including its forms with the other names of its domain.
-fn machines_under(rows: &dyn Rows, name: &UserName) -> Result<Vec<UserMachine>, StateError> {
+fn machines_under(rows: &dyn Rows, name: &UserName) -> Result<Vec<(MachineId, UserName)>, StateError> {
     let domains = policy::in_force(rows)?.domains.clone();
     let (names, mut machines) = (UserNames::of(rows, &domains, name)?, Vec::new());
     for form in domains.names_of(name) {
         if names.contains(&form) && names.current().all(|current| *current != form) {
-            machines.extend(rows.rows(&UserMachine::prefix(&form), None, MACHINES_PER_ENTRY_MAX + 1)?);
+            let found = computers::of_user(rows, &form, MACHINES_PER_ENTRY_MAX + 1)?;
+            machines.extend(found.into_iter().map(|machine| (machine, form.clone())));
         }
     }
     Ok(machines)

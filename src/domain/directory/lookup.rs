@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_rows::StateError;
 use strongroom_values::ids::{MachineId, Timestamp, UserName, person_of};
 
-use crate::computers::UserMachine;
+use crate::computers;
 use crate::people::accounts::ImportedAccount;
 use crate::people::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::people::leavers::{Disabled, is_built_in, is_default_admin};
@@ -71,8 +71,8 @@ impl AccessFinder {
             has_signed_in |= Person::named(rows, name)?.is_some_and(|person| person.binding.is_some());
         }
         for name in &linked_names {
-            if let Some(row) = rows.rows::<UserMachine>(&UserMachine::prefix(name), None, 1)?.pop() {
-                return Ok(Some(row.machine));
+            if let Some(machine) = computers::of_user(rows, name, 1)?.pop() {
+                return Ok(Some(machine));
             }
         }
         if self.staff.is_none() {

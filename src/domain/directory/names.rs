@@ -12,7 +12,8 @@ use crate::callers::Operation;
 use crate::callers::reason::EndCause;
 use crate::compliance::exemptions;
 use crate::computers::edit::edit;
-use crate::computers::{Access, UserMachine};
+use crate::computers::lookup::user_term;
+use crate::computers::{self, Access};
 use crate::context::{ApplyError, Context, check_count};
 use crate::import_log::ImportOutcome;
 use crate::import_log::limit::{ChangePermit, LINK_WAITS, USER_CHANGES_PER_DAY, other_change};
@@ -22,6 +23,7 @@ use crate::people::store::{remaining_name, remove_names, save};
 use crate::people::{Person, PersonEvent, UserNames, departures, links};
 use crate::policy;
 use crate::policy::approval_patterns::ApprovalPatterns;
+use crate::state::terms::Hit;
 use crate::state::{Row, RowsExt as _, StateError};
 use crate::ties::assignments::Assignment;
 
@@ -130,9 +132,9 @@ fn end_assignments(
     let (mut machines, at) = (0, context.at);
     let is_changed = |own: &Assignment| own.is_called(names) && !(keeps_machines && own.sid.is_none());
     for name in names {
-        let (prefix, mut after) = (UserMachine::prefix(name), None);
+        let (prefix, mut after) = (user_term(name), None);
         while machines < UNASSIGNED_PER_ENTRY_MAX
-            && let Some(row) = context.state.rows::<UserMachine>(&prefix, after.as_deref(), 1)?.pop()
+            && let Some(row) = context.state.rows::<Hit>(&prefix, after.as_deref(), 1)?.pop()
         {
             after = Some(row.key());
             machines += usize::from(Access::read(context.state, &row.machine)?.current().any(is_changed));
@@ -178,12 +180,12 @@ pub(crate) fn may_link(
         // Linking a name to one that requires approval extends that need to the keys of all its computers.
         let adds_need = needs_approval && demands.on_user(context.state, &name)?.is_empty();
         let limit = if adds_need { USER_CHANGES_PER_DAY as usize + 1 } else { 1 };
-        rows.extend(context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, limit)?);
+        rows.extend(computers::of_user(context.state, &name, limit)?);
     }
     // Either all computers fit into the daily limit, or all are listed in the request.
     let mut change = other_change(format!("only these names are linked: {linked}"));
     change.ended.extend(leaver.cloned());
-    let permits = rows.iter().map(|row| ChangePermit::ask(context, &row.machine, &change, rows.len() as u64));
+    let permits = rows.iter().map(|machine| ChangePermit::ask(context, machine, &change, rows.len() as u64));
     let permits = permits.collect::<Result<Vec<_>, _>>()?;
     let may = permits.iter().all(Option::is_some);
     permits.into_iter().flatten().try_for_each(|permit| permit.use_up(context))?;

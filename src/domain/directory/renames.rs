@@ -5,11 +5,11 @@
 
 use strongroom_values::ids::{Timestamp, UserName};
 
-use crate::computers::{self, UserMachine};
+use crate::computers;
 use crate::people::Person;
 use crate::people::accounts::ImportedAccount;
 use crate::people::person::{NameSource, is_in_domain_of};
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::state::{Rows, StateError};
 
 /// Most computers of a new name that are searched for the old name.
 const COMPARED_MACHINES_MAX: usize = 16;
@@ -61,9 +61,9 @@ fn is_unused_or_shares_computer(
     old: &[UserName],
     new: &UserName,
 ) -> Result<bool, StateError> {
-    let machines: Vec<UserMachine> = rows.rows(&UserMachine::prefix(new), None, COMPARED_MACHINES_MAX)?;
-    for row in &machines {
-        if computers::access(rows, &row.machine)?
+    let machines = computers::of_user(rows, new, COMPARED_MACHINES_MAX)?;
+    for machine in &machines {
+        if computers::access(rows, machine)?
             .is_some_and(|access| access.assignments.iter().any(|own| own.is_called(old)))
         {
             return Ok(true);

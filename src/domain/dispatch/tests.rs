@@ -184,11 +184,13 @@ fn a_retired_or_pending_key_stays_so_when_it_is_revealed() {
 #[test]
 fn a_replica_that_lost_a_row_stops_instead_of_answering() {
     let mut replica = TestReplica::new();
-    replica.apply(Role::Importer, Action::Escrow(escrow(1)));
+    // With its package, the key has a row of its own.
+    let with_package = Escrow { sealed_package: Some(escrow(1).sealed), ..escrow(1) };
+    replica.apply(Role::Importer, Action::Escrow(with_package.clone()));
     replica.state.delete::<Computer>(&machine().row_key());
     let before = replica.state.clone();
     let position = LogPosition { term: 1, index: 9 };
-    for action in [reveal(), Action::Escrow(escrow(1))] {
+    for action in [reveal(), Action::Escrow(with_package)] {
         let role = if matches!(action, Action::Reveal(_)) { Role::HelpdeskAdvanced } else { Role::Importer };
         let error = apply(&mut replica.state, position, &command(9, role, action)).unwrap_err();
         assert!(error.to_string().contains("has no row 50432d30303031"), "{error}");
@@ -279,7 +281,7 @@ fn an_import_forgets_no_user_that_a_device_named() {
     let reply = replica.apply(Role::Importer, Action::ImportMachines(plain(import.clone())));
     assert_eq!(reply, Reply::MachinesImported(vec![ImportOutcome::Noted]));
     let users = computers::machine(&replica.state, &machine()).unwrap().unwrap().access.users();
-    assert_eq!((users.len(), replica.state.count(Table::UserMachine)), (65, 65));
+    assert_eq!((users.len(), replica.state.count_terms(crate::state::terms::TermKind::User)), (65, 65));
     assert!((2..USERS_PER_MACHINE_MAX).all(|number| users.contains(&user(number).parse().unwrap())));
     let reply = replica.apply(Role::Importer, Action::ImportMachines(plain(import)));
     assert_eq!(reply, Reply::MachinesImported(vec![ImportOutcome::KnownBefore]));

@@ -13,7 +13,7 @@ use crate::computers::{self, change_key, recent_keys_of};
 use crate::context::Context;
 use crate::keys::sources::{COPIES_MAX, SecretRecord};
 use crate::keys::{KeyRecord, StoredKey};
-use crate::state::{StateError, StateExt as _};
+use crate::state::{RowsExt as _, StateError, StateExt as _};
 
 /// The unarchived keys of `machine` that have this fingerprint, in the order of their ids.
 pub(crate) fn unarchived_on(
@@ -36,11 +36,14 @@ pub(crate) fn unarchived_on(
 /// Adds a key that was stored or sent again to the index of secrets. If the secret has been revealed, the key is marked
 /// as disclosed.
 pub(crate) fn note(context: &mut Context<'_>, id: KeyId, fingerprint: Fingerprint) -> Result<(), StateError> {
-    let mut secret = SecretRecord::read(context.state, fingerprint)?;
-    let is_new = !secret.keys.contains(&id);
+    let stored: Option<SecretRecord> = context.state.row(&fingerprint.0)?;
+    let is_new = stored.as_ref().is_none_or(|stored| !stored.keys.contains(&id));
+    let mut secret = stored.map_or_else(|| SecretRecord::derived(context.state, fingerprint), Ok)?;
     if is_new {
         secret.add(id);
-        context.state.put(&secret);
+        if secret.needs_row() {
+            context.state.put(&secret);
+        }
     }
     if let Some(seen_at) = secret.seen_at {
         mark_seen(context, id, seen_at)?;

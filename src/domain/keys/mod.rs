@@ -1,5 +1,5 @@
 //! Escrowed keys. A [`KeyRecord`] has the sealed secret and its [state](KeyState). Keys are
-//! [stored with their computers](crate::computers::keys::stored), and the [`KeyIndex`] finds them by their ids.
+//! [stored with their computers](crate::computers::keys::stored).
 //!
 //! | file | contents |
 //! |---|---|
@@ -24,7 +24,6 @@ use strongroom_values::sealed::{Fingerprint, Sealed};
 use strongroom_values::secrets::SecretKind;
 
 pub use self::keyring::KeyringRecord;
-use crate::state::rows::row;
 
 /// Most keys of one machine that an escrow reads. Beyond that, the oldest are archived.
 pub const KEYS_PER_MACHINE_MAX: usize = 1_024;
@@ -132,30 +131,6 @@ impl StoredKey {
     }
 }
 
-/// Index row: where the key with an id is stored.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyIndex {
-    /// The key.
-    pub id: KeyId,
-    /// Its computer.
-    pub machine: MachineId,
-    /// Its fingerprint, by which two states are compared without reading every key.
-    pub fingerprint: Fingerprint,
-    /// The log entry that has brought it.
-    pub position: LogPosition,
-    /// Whether it is archived.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_archived: bool,
-}
-
-impl KeyIndex {
-    /// The row for `key`.
-    pub fn of(key: &KeyRecord, is_archived: bool) -> Self {
-        let KeyRecord { id, fingerprint, position, .. } = *key;
-        Self { id, machine: key.machine.clone(), fingerprint, position, is_archived }
-    }
-}
-
 /// Whether the volume's name, such as `D:`, shows that it is not a system drive.
 pub fn is_data_drive(volume: &VolumeId) -> bool {
     let name = volume.folded();
@@ -165,5 +140,3 @@ pub fn is_data_drive(volume: &VolumeId) -> bool {
 pub(crate) fn is_in_use(key: &KeyRecord) -> bool {
     key.kind.opens_volume() && matches!(key.state, KeyState::Active | KeyState::Disclosed)
 }
-
-row!(KeyIndex, Key, |index| index.id.row_key(), of machine);

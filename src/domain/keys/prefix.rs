@@ -6,6 +6,8 @@ use strongroom_values::ids::{Invalid, KeyId};
 use strongroom_values::typed::{hex_digit, is_separator};
 use uuid::fmt::Hyphenated;
 
+use crate::state::terms::TermKind;
+
 /// Fewest digits of a key id prefix: BitLocker's recovery screen shows this many first.
 pub const KEY_ID_PREFIX_MIN_DIGITS: usize = 8;
 
@@ -26,10 +28,13 @@ impl KeyIdPrefix {
         id.0.simple().to_string().starts_with(&self.0)
     }
 
-    /// The whole bytes of it. An odd last digit is left to [`KeyIdPrefix::matches`].
-    pub(crate) fn row_prefix(&self) -> Vec<u8> {
+    /// The beginning of the terms of such keys. An odd last digit is left to [`KeyIdPrefix::matches`].
+    pub(crate) fn term_prefix(&self) -> Vec<u8> {
         let even = &self.0.as_bytes()[..self.0.len() & !1];
-        data_encoding::HEXLOWER.decode(even).expect("an even number of lower-case digits, by construction")
+        let bytes = data_encoding::HEXLOWER
+            .decode(even)
+            .expect("an even number of lower-case digits, by construction");
+        TermKind::Key.of(&[&bytes])
     }
 }
 

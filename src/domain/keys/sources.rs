@@ -14,7 +14,8 @@ pub const CLAIMS_MAX: usize = 4;
 /// The id for imports that were not recorded, or are no longer remembered. Nobody knows whether they are undone.
 pub const UNRECORDED: RequestId = RequestId(uuid::Uuid::nil());
 
-/// The keys that have one secret.
+/// The keys that have one secret. The usual one, with one key that nobody has seen, is not stored but
+/// [derived](crate::computers::keys::secrets).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretRecord {
     /// The secret.
@@ -74,17 +75,14 @@ impl SecretRecord {
     /// Lists the key `id` as the newest copy.
     pub fn add(&mut self, id: KeyId) {
         self.former_ids.retain(|former| *former != id);
+        self.keys.retain(|key| *key != id);
         self.keys.push(id);
         self.keys.drain(..self.keys.len().saturating_sub(COPIES_MAX));
     }
 
-    /// The record of a secret; an empty one if there is none.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn read(rows: &dyn Rows, fingerprint: Fingerprint) -> Result<Self, StateError> {
-        let none = || Self { fingerprint, keys: Vec::new(), seen_at: None, former_ids: Vec::new() };
-        Ok(rows.row(&fingerprint.0)?.unwrap_or_else(none))
+    /// Whether it says more than the keys do, and so must be stored.
+    pub fn needs_row(&self) -> bool {
+        self.keys.len() > 1 || self.seen_at.is_some() || !self.former_ids.is_empty()
     }
 
     /// Whether a purge has deleted its last key.

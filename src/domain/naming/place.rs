@@ -6,10 +6,10 @@ use strongroom_values::ids::MachineId;
 
 use crate::computers::devices::enrolled::devices_of;
 use crate::computers::names::labels::{MachineLabel, is_same};
-use crate::computers::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, is_same_domain, resolve};
+use crate::computers::names::{MachineName, NamedMachine, domain_of, is_same_domain, resolve};
 use crate::computers::{self, Access, first_keys_of};
 use crate::policy;
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::state::{Rows, StateError};
 
 impl MachineLabel {
     /// This label, with the leading zeros that a spreadsheet has dropped from its serial number. Otherwise `12345`
@@ -66,8 +66,7 @@ impl MachineLabel {
     pub(crate) fn renamed_machine(&self, rows: &dyn Rows) -> Result<Option<MachineId>, StateError> {
         let (host, domain) = self.machine.parts();
         let domain = if domain.is_empty() { &self.domain } else { domain };
-        let reported: Vec<MachineName> = rows.rows(&MachineName::prefix(host, true), None, CALLED_MAX)?;
-        for id in reported.into_iter().map(|row| row.machine) {
+        for id in MachineName::machines(rows, host, true)? {
             let Some(computer) = computers::access(rows, &id)? else { continue };
             let serials =
                 computer.listed_serial.as_ref().or(computer.serial.as_ref()).zip(self.serial.as_ref());

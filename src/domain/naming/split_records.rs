@@ -8,9 +8,9 @@ use strongroom_values::ids::{KeyId, MachineId};
 use strongroom_values::typed::lower;
 
 use crate::computers::devices::enrolled::devices_of;
-use crate::computers::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, resolve};
+use crate::computers::names::{MachineName, NamedMachine, domain_of, resolve};
 use crate::computers::{access, compliance, first_keys_of};
-use crate::state::{Rows, RowsExt as _, StateError};
+use crate::state::{Rows, StateError};
 
 /// Most keys of the new record that are compared with the report.
 const COMPARED_KEYS_MAX: usize = 64;
@@ -38,10 +38,8 @@ impl SplitRecord {
 
     /// The pair in which `new` is the record with the new name.
     pub(crate) fn with_new(rows: &dyn Rows, new: &MachineId) -> Result<Option<Self>, StateError> {
-        for reported in
-            rows.rows::<MachineName>(&MachineName::prefix(new.parts().0, true), None, CALLED_MAX)?
-        {
-            if let Some(pair) = Self::with_old(rows, &reported.machine)?.filter(|pair| pair.new == *new) {
+        for reported in MachineName::machines(rows, new.parts().0, true)? {
+            if let Some(pair) = Self::with_old(rows, &reported)?.filter(|pair| pair.new == *new) {
                 return Ok(Some(pair));
             }
         }

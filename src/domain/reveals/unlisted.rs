@@ -2,8 +2,8 @@
 
 use strongroom_values::ids::KeyId;
 
+use crate::computers::keys::stored::KeyLocation;
 use crate::computers::names::find_by_name;
-use crate::keys::KeyIndex;
 use crate::keys::prefix::KeyIdPrefix;
 use crate::state::{Rows, RowsExt as _, StateError};
 use crate::ties::drives::DriveKey;
@@ -19,8 +19,9 @@ const CANDIDATES_MAX: usize = 64;
 pub fn key_meant_by(rows: &dyn Rows, text: &str) -> Result<Option<KeyId>, StateError> {
     let mut found = Vec::new();
     if let Ok(prefix) = text.parse::<KeyIdPrefix>() {
-        let keys: Vec<KeyIndex> = rows.rows(&prefix.row_prefix(), None, CANDIDATES_MAX)?;
-        found.extend(keys.iter().map(|key| key.id).filter(|id| prefix.matches(*id)));
+        for hit in rows.rows(&prefix.term_prefix(), None, CANDIDATES_MAX)? {
+            found.extend(Some(KeyLocation::of_hit(hit)?.id).filter(|id| prefix.matches(*id)));
+        }
     }
     if let (true, Ok(name)) = (found.is_empty(), text.parse()) {
         for machine in find_by_name(rows, &name)? {

@@ -9,14 +9,16 @@ use strongroom_values::key_state::KeyState;
 
 use super::user_filter::UserFilter;
 use crate::audit;
-use crate::computers::keys::stored::indexed_key;
+use crate::computers::keys::stored::KeyLocation;
+use crate::computers::lookup::user_term;
 use crate::computers::reported::record::CLOCK_AHEAD_MAX_MS;
 use crate::computers::reported::{ComplianceRecord, VolumeReport};
-use crate::computers::{self, Computer, UserMachine, archived_keys_of, stored_key};
+use crate::computers::{self, Computer, archived_keys_of, stored_key};
 use crate::keys::prefix::KeyIdPrefix;
 use crate::keys::sources::KeySources;
-use crate::keys::{FIND_ROWS_MAX, KeyHistory, KeyIndex, KeyRecord, StoredKey};
+use crate::keys::{FIND_ROWS_MAX, KeyHistory, KeyRecord, StoredKey};
 use crate::policy::Domains;
+use crate::state::terms::Hit;
 use crate::state::{Row, Rows, RowsExt as _, StateError};
 
 /// Most keys found, if no limit is given.
@@ -218,11 +220,12 @@ struct KeySearch<'a> {
 
 impl KeySearch<'_> {
     fn by_prefix(&mut self, prefix: &KeyIdPrefix) -> Result<bool, StateError> {
-        self.each(&prefix.row_prefix(), |search, index: KeyIndex| {
-            if !prefix.matches(index.id) {
+        self.each(&prefix.term_prefix(), |search, hit| {
+            let location = KeyLocation::of_hit(hit)?;
+            if !prefix.matches(location.id) {
                 return Ok(true);
             }
-            let stored = indexed_key(search.rows, &index)?;
+            let stored = location.read(search.rows)?;
             let key = &stored.key;
             // Other secrets that came with this id. One of them may be the key of the locked screen.
             let (id, mut rivals) = (key.id, Vec::new());
@@ -263,7 +266,7 @@ impl KeySearch<'_> {
     fn by_user(&mut self) -> Result<bool, StateError> {
         let mut searched = BTreeSet::new();
         for name in self.users.asked_names() {
-            let goes_on = self.each(&UserMachine::prefix(&name), |search, row: UserMachine| {
+            let goes_on = self.each(&user_term(&name), |search, row| {
                 // A machine may have the same person under two names.
                 if searched.insert(row.machine.clone()) { search.by_machine(&row.machine) } else { Ok(true) }
             })?;
@@ -354,18 +357,18 @@ impl KeySearch<'_> {
         Ok((is_listed && is_older).then_some(false))
     }
 
-    /// Calls `step` for the rows under `prefix`, page by page, until it says to stop or the limit of rows is
+    /// Calls `step` for the hits of the terms that begin with `prefix`, page by page, until it says to stop or the limit of rows is
     /// reached.
-    fn each<R: Row>(
+    fn each(
         &mut self,
         prefix: &[u8],
-        mut step: impl FnMut(&mut Self, R) -> Result<bool, StateError>,
+        mut step: impl FnMut(&mut Self, Hit) -> Result<bool, StateError>,
     ) -> Result<bool, StateError> {
         let mut after: Option<Vec<u8>> = None;
         loop {
             // One more than the limit allows, to find out whether there are more.
             let size = PAGE.min(self.rows_max - self.rows_read + 1);
-            let page: Vec<R> = self.rows.rows(prefix, after.as_deref(), size)?;
+            let page: Vec<Hit> = self.rows.rows(prefix, after.as_deref(), size)?;
             let is_last = page.len() < size;
             after = page.last().map(Row::key);
             for row in page {

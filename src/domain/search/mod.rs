@@ -30,7 +30,7 @@ pub use self::find::{find, find_at, find_briefly, find_briefly_at};
 use self::summary::{MachineSummary, NoKey};
 use self::term::Term;
 use crate::computers::names::{find_by_name, is_same_domain};
-use crate::computers::{self, Computer, UserMachine};
+use crate::computers::{self, Computer};
 use crate::keys::prefix::KeyIdPrefix;
 use crate::naming::split_records::SplitRecord;
 use crate::people::{Person, UserNames};
@@ -276,8 +276,7 @@ impl<'a> Search<'a> {
         let mut machines = Vec::new();
         for name in names.iter() {
             let room = CANDIDATES_MAX + 1 - machines.len();
-            let listed: Vec<UserMachine> = self.rows.rows(&UserMachine::prefix(name), None, room)?;
-            machines.extend(listed.into_iter().map(|row| row.machine));
+            machines.extend(computers::of_user(self.rows, name, room)?);
         }
         Ok(machines)
     }

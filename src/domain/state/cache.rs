@@ -1,7 +1,7 @@
 //! Keeps decoded rows for the length of one log entry or request.
 //!
-//! The steps of a command each look up what they need: an imported key reads its computer to find it, to assign its user and to update
-//! the index. Through [`Cached`], the store is asked and the row is decoded only the first time, and no step has to pass rows to the next.
+//! The steps of a command each look up what they need: an imported key reads its computer to find it, to assign its user and to
+//! store the key. Through [`Cached`], the store is asked and the row is decoded only the first time, and no step has to pass rows to the next.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -194,7 +194,8 @@ mod tests {
     use strongroom_values::ids::{Role, Timestamp};
 
     use super::*;
-    use crate::computers::{Computer, UserMachine};
+    use crate::computers::Computer;
+    use crate::computers::names::MachineName;
     use crate::policy::{self, PolicyRecord};
     use crate::state::memory::{Memory, rows_read};
     use crate::state::{RowsExt as _, StateExt as _};
@@ -231,19 +232,15 @@ mod tests {
 
     #[test]
     fn a_range_follows_writes_and_is_not_cut_by_an_earlier_limit() {
-        let user = r"CORP\ada".parse().unwrap();
-        let prefix = UserMachine::prefix(&user);
-        let row = |number: usize| UserMachine {
-            user: user.clone(),
-            machine: format!("PC-{number:02}").parse().unwrap(),
-        };
+        let (prefix, machine) = (b"PC-1\0", machine("PC-1", 1).id);
+        let row = |number: usize| MachineName::reported(&machine, &format!("name-{number:02}")).unwrap();
         let mut state = Memory::new();
         let mut cached = Cached::new(&mut state);
         for count in 1..2 * RANGE_ROWS_MAX {
             cached.put(&row(count));
             for limit in [1, usize::MAX, 2, 0, usize::MAX] {
                 let expected = Vec::from_iter((1..=count).map(row).take(limit));
-                assert_eq!(cached.rows::<UserMachine>(&prefix, None, limit).unwrap(), expected);
+                assert_eq!(cached.rows::<MachineName>(prefix, None, limit).unwrap(), expected);
             }
         }
     }

@@ -5,13 +5,19 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use strongroom_rows::terms;
+use strongroom_values::ids::MachineId;
+
+use super::terms::{Hit, TermKind};
 use super::{Encode, Row, Rows, RowsExt as _, State, StateError, Table};
 
-/// The whole state in memory, with the bytes that a node would store.
+/// The whole state in memory, with the values that a node would store. Computers have no [numbers](super::numbers) here.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Memory {
     /// No table is empty.
     tables: BTreeMap<Table, BTreeMap<Vec<u8>, Stored>>,
+    /// The rows of [`Table::Hit`].
+    hits: BTreeMap<Vec<u8>, Stored>,
 }
 
 #[derive(Debug, Clone)]
@@ -19,6 +25,18 @@ struct Stored {
     value: Bytes,
     #[cfg(test)]
     json_reader: fn(&[u8]) -> serde_json::Value,
+}
+
+impl Stored {
+    fn of(row: &dyn Encode) -> Self {
+        let mut value = Vec::new();
+        row.encode_into(&mut value);
+        Self {
+            value: value.into(),
+            #[cfg(test)]
+            json_reader: row.json_reader(),
+        }
+    }
 }
 
 impl PartialEq for Stored {
@@ -38,6 +56,11 @@ impl Memory {
     /// The number of rows in `table`.
     pub fn count(&self, table: Table) -> usize {
         self.tables.get(&table).map_or(0, BTreeMap::len)
+    }
+
+    /// The number of terms of a kind.
+    pub fn count_terms(&self, kind: TermKind) -> usize {
+        self.hits.keys().filter(|term| term[0] == kind as u8).count()
     }
 
     /// The number of rows in each table that has any.
@@ -61,6 +84,24 @@ impl Memory {
 
     fn get(&self, table: Table, key: &[u8]) -> Option<&Bytes> {
         Some(&self.tables.get(&table)?.get(key)?.value)
+    }
+
+    /// Updates the hits for a row that is about to get the `value`.
+    fn index(&mut self, table: Table, key: &[u8], value: Option<&Stored>) {
+        if !table.is_indexed() {
+            return;
+        }
+        let (before, name) =
+            (self.get(table, key).cloned(), key.split(|byte| *byte == 0).next().unwrap_or_default());
+        let machine: MachineId =
+            String::from_utf8_lossy(name).into_owned().try_into().unwrap_or_else(|_| MachineId::none());
+        for (term, is_gained) in terms::changed(before.as_deref(), value.map(|row| &row.value[..])) {
+            let hit = Hit { term: term.to_vec(), place: name.to_vec(), machine: machine.clone() };
+            match value.filter(|_| is_gained) {
+                Some(_) => drop(self.hits.insert(hit.key(), Stored::of(&hit))),
+                None => drop(self.hits.remove(&hit.key())),
+            }
+        }
     }
 
     /// The table and the key of each row that is not the same in `other`. Some come twice.
@@ -99,7 +140,8 @@ impl Rows for Memory {
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Vec<Bytes>, StateError> {
-        let Some(rows) = self.tables.get(&table) else { return Ok(Vec::new()) };
+        let rows = if table == Table::Hit { Some(&self.hits) } else { self.tables.get(&table) };
+        let Some(rows) = rows else { return Ok(Vec::new()) };
         let from = match after {
             Some(after) if after >= prefix => Bound::Excluded(after),
             _ => Bound::Included(prefix),
@@ -118,17 +160,13 @@ impl Rows for Memory {
 
 impl State for Memory {
     fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode) {
-        let mut value = Vec::new();
-        row.encode_into(&mut value);
-        let stored = Stored {
-            value: value.into(),
-            #[cfg(test)]
-            json_reader: row.json_reader(),
-        };
+        let stored = Stored::of(row);
+        self.index(table, key, Some(&stored));
         self.tables.entry(table).or_default().insert(key.to_vec(), stored);
     }
 
     fn remove(&mut self, table: Table, key: &[u8]) {
+        self.index(table, key, None);
         if let Some(rows) = self.tables.get_mut(&table)
             && rows.remove(key).is_some()
             && rows.is_empty()
@@ -178,38 +216,5 @@ fn readable(value: serde_json::Value) -> serde_json::Value {
             Value::Object(fields.into_iter().map(|(name, value)| (name, readable(value))).collect())
         }
         other => other,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::computers::UserMachine;
-    use crate::state::{StateExt as _, Table};
-
-    fn row(user: &str, machine: &str) -> UserMachine {
-        UserMachine { user: user.parse().unwrap(), machine: machine.parse().unwrap() }
-    }
-
-    #[test]
-    fn rows_come_by_prefix_in_order_and_in_pages() {
-        let mut state = Memory::new();
-        for (user, machine) in
-            [(r"A\user1", "PC-3"), (r"A\user", "PC-2"), (r"A\user1", "PC-1"), (r"B\user1", "PC-4")]
-        {
-            state.put(&row(user, machine));
-        }
-        let prefix = UserMachine::prefix(&r"a\USER1".parse().unwrap());
-        let machines = |after: Option<&[u8]>, limit| {
-            let rows: Vec<UserMachine> = state.rows(&prefix, after, limit).unwrap();
-            rows.iter().map(|row| row.machine.to_string()).collect::<Vec<_>>()
-        };
-        assert_eq!(machines(None, 9), ["PC-1", "PC-3"]);
-        assert_eq!(machines(None, 1), ["PC-1"]);
-        assert_eq!(machines(Some(&row(r"A\user1", "PC-1").key()), 9), ["PC-3"]);
-
-        state.delete::<UserMachine>(&row(r"a\user1", "PC-1").key());
-        assert_eq!(state.count(Table::UserMachine), 3);
-        assert_eq!(state.row::<UserMachine>(&row(r"A\user1", "PC-1").key()).unwrap(), None);
     }
 }

@@ -1,6 +1,6 @@
 //! The replicated state as apply and lookups see it: typed rows in tables of ordered keys.
 //!
-//! [`Rows`] and [`State`] deal in bytes, and any [`Tables`] are such rows. The rules take them as trait objects, so they are compiled
+//! [`Rows`] and [`State`] deal in bytes, and any [`Tables`](strongroom_rows::Tables) are such rows. The rules take them as trait objects, so they are compiled
 //! once, and read and write typed rows through [`RowsExt`] and [`StateExt`]. Each topic declares its own types of [`Row`]; only
 //! the numbers of the [tables](Table) are listed here.
 //!
@@ -9,6 +9,8 @@
 //! | [`rows`] | the macro that declares a row, and helpers for row keys |
 //! | [`record`] | how a row becomes bytes, and how its type may grow |
 //! | `typed` | reading and writing rows of a type |
+//! | [`numbers`] | how the rows of a computer are stored under its number |
+//! | [`terms`] | finds computers by their keys, users and other names |
 //! | [`features`] | the feature level: which row formats every member can read |
 //! | `cache` | decoded rows, for the length of one log entry or request |
 //! | `decision` | when the cluster last decided about a subject |
@@ -21,18 +23,19 @@ pub mod features;
 pub mod keyed;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
+pub mod numbers;
 pub mod rows;
+pub mod terms;
 mod typed;
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 pub use strongroom_rows::{StateError, record};
-use strongroom_rows::{Tables, TablesMut};
 use strongroom_values::ids::MachineId;
 
 use self::cache::Cache;
-pub use self::typed::{Encode, RowsExt, StateExt, Unscoped, decode_row};
+pub use self::typed::{Encode, RowsExt, StateExt, Unscoped, decode_row, encode_row};
 
 /// A type of row.
 pub trait Row: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
@@ -45,6 +48,10 @@ pub trait Row: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
     /// The machine that it belongs to. A [scope](crate::computers::scope) without that machine hides it.
     fn machine(&self) -> Option<&MachineId> {
         None
+    }
+    /// The [terms] by which its computer is found, if its table is indexed.
+    fn terms(&self) -> Vec<Vec<u8>> {
+        Vec::new()
     }
 }
 
@@ -79,26 +86,6 @@ pub trait Rows {
     fn scope(&self) -> Option<&dyn Visibility>;
 }
 
-impl<T: Tables> Rows for T {
-    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-        self.get(table as u8, key)
-    }
-
-    fn values(
-        &self,
-        table: Table,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        limit: usize,
-    ) -> Result<Vec<Bytes>, StateError> {
-        self.range(table as u8, prefix, after, limit)
-    }
-
-    fn scope(&self) -> Option<&dyn Visibility> {
-        None
-    }
-}
-
 /// Decides whose rows a reader sees.
 pub trait Visibility {
     /// Whether the rows of `machine` are visible.
@@ -125,16 +112,6 @@ pub trait State: Rows {
     }
 }
 
-impl<T: TablesMut> State for T {
-    fn write(&mut self, table: Table, key: &[u8], row: &dyn Encode) {
-        self.set(table as u8, key, &|bytes| row.encode_into(bytes));
-    }
-
-    fn remove(&mut self, table: Table, key: &[u8]) {
-        self.unset(table as u8, key);
-    }
-}
-
 /// A table of the state. The number is its prefix on disk and never changes meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 // The test of stored bytes reads the list of tables.
@@ -150,15 +127,7 @@ pub enum Table {
     Keyring = 3,
     /// Node id (8 bytes, big endian).
     Node = 4,
-    /// Machine id.
-    Computer = 5,
-    /// Key id (16 bytes): the computer of each key.
-    Key = 6,
-    /// Machine id, zero byte, whether archived, log index counted down (8 bytes, big endian), key id: the keys that are not
-    /// in the row of their computer.
-    KeyApart = 7,
-    /// Folded user name, zero byte, machine id: the machines of a user.
-    UserMachine = 8,
+
     /// Sequence (8 bytes, big endian).
     Audit = 9,
     /// Request id (16 bytes): the answers to requests that must not be applied twice.
@@ -196,9 +165,7 @@ pub enum Table {
     HistoryIndex = 27,
     /// Person: recent requests for exemptions.
     ExemptionTally = 29,
-    /// Folded host name, zero byte, whether only a device or import uses it, machine id: names that are not
-    /// the machine's id.
-    MachineName = 30,
+
     /// One row: says that no computer is stored twice.
     Review = 33,
     /// Person: the generation of their sessions of the portal.
@@ -217,7 +184,7 @@ pub enum Table {
     PersonIndex = 40,
     /// One row: how far the audit trail has expired.
     AuditExpiry = 41,
-    /// Fingerprint (32 bytes): the keys that have this secret.
+    /// Fingerprint (32 bytes): secrets that have several keys, were revealed, or have lost an id.
     Secret = 42,
     /// Key id (16 bytes): the imports that named a key, and its rivals.
     KeySources = 44,
@@ -287,9 +254,42 @@ pub enum Table {
     FormerHolder = 172,
     /// What the upgrade from 0.4.0 or earlier notes for itself.
     Upgrade = 173,
+    /// One row: the last [number](numbers) that a computer was given.
+    LastNumber = 174,
+    /// Number (4 bytes, big endian): the id of its computer.
+    Numbered = 200,
+    /// Machine id.
+    Computer = 201,
+    /// Machine id, zero byte, whether archived, log index counted down (8 bytes, big endian), key id: the keys that are not
+    /// in the row of their computer.
+    KeyApart = 202,
+    /// Machine id, zero byte, whether only a search uses it, folded host name: names that are not the machine's id.
+    MachineName = 203,
+    /// Not stored: the [hits](terms::Hit) of the index.
+    Hit = 254,
 }
 
 impl Table {
+    const NUMBERED: [Self; 7] = [
+        Self::Computer,
+        Self::KeyApart,
+        Self::MachineName,
+        Self::LastContact,
+        Self::HistoryIndex,
+        Self::ComplianceChange,
+        Self::FormerFact,
+    ];
+
+    /// Whether its rows are stored under the [number](numbers) of their computer.
+    pub fn is_numbered(self) -> bool {
+        Self::NUMBERED.contains(&self)
+    }
+
+    /// Whether its values end with [terms].
+    pub fn is_indexed(self) -> bool {
+        strongroom_rows::terms::INDEXED.contains(&(self as u8))
+    }
+
     /// The table whose row under the same key is about a row of this one, and is deleted with it.
     fn dependent(self) -> Option<Self> {
         match self {

@@ -6,9 +6,10 @@
 /// The key of a table's only row.
 pub const ONLY_ROW: &[u8] = &[];
 
-/// Declares the table and the key of a type of row, and the field with its machine if it belongs to one.
+/// Declares the table and the key of a type of row, the field with its machine if it belongs to one, and the
+/// function for its terms if it has any.
 macro_rules! row {
-    ($row:ty, $table:ident, $key:expr $(, of $($machine:ident).+)?) => {
+    ($row:ty, $table:ident, $key:expr $(, of $($machine:ident).+)? $(; found by $terms:path)?) => {
         impl $crate::state::Row for $row {
             const TABLE: $crate::state::Table = $crate::state::Table::$table;
             fn key(&self) -> Vec<u8> {
@@ -17,6 +18,9 @@ macro_rules! row {
             }
             $(fn machine(&self) -> Option<&strongroom_values::ids::MachineId> {
                 Some(&self.$($machine).+)
+            })?
+            $(fn terms(&self) -> Vec<Vec<u8>> {
+                $terms(self)
             })?
         }
     };

@@ -81,8 +81,13 @@ pub trait RowsExt {
     }
 
     /// As [`rows`](RowsExt::rows), with the rows that a scope hides. They must not reach an answer.
-    fn rows_of_all<R: Row>(&self, after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        read_range(self.as_rows(), &[], after, limit)
+    fn rows_of_all<R: Row>(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<R>, StateError> {
+        read_range(self.as_rows(), prefix, after, limit)
     }
 }
 
@@ -149,6 +154,9 @@ pub trait Encode {
 impl<R: Row> Encode for R {
     fn encode_into(&self, bytes: &mut Vec<u8>) {
         record::encode_into(self, bytes);
+        if R::TABLE.is_indexed() {
+            strongroom_rows::terms::append(self.terms(), bytes);
+        }
     }
 
     #[cfg(test)]
@@ -157,12 +165,20 @@ impl<R: Row> Encode for R {
     }
 }
 
+/// Encodes one row.
+pub fn encode_row<R: Row>(row: &R) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    row.encode_into(&mut bytes);
+    bytes
+}
+
 /// Decodes one row.
 ///
 /// # Errors
 /// [`StateError`] if it does not decode.
 pub fn decode_row<R: Row>(value: &[u8]) -> Result<R, StateError> {
-    record::decode(value).map_err(|error| undecodable(R::TABLE, &error))
+    let row = if R::TABLE.is_indexed() { record::decode_start(value) } else { record::decode(value) };
+    row.map_err(|error| undecodable(R::TABLE, &error))
 }
 
 pub(super) fn read<R: Row>(rows: &dyn Rows, key: &[u8]) -> Result<Option<R>, StateError> {

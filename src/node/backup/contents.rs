@@ -7,6 +7,7 @@ use strongroom_domain::keys::{KeyRecord, KeyringRecord};
 use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::state::terms::TermKind;
 use strongroom_domain::{audit, computers, trail};
 use strongroom_store::snapshot::{SnapshotFile, SnapshotRows};
 use strongroom_trail::ChainHead;
@@ -71,6 +72,11 @@ impl BackupContents {
             backup,
             converted,
         })
+    }
+
+    /// The number of its keys.
+    pub fn count_keys(&self) -> u64 {
+        self.rows.count_terms(&TermKind::Key.of(&[]))
     }
 
     /// The file of [`BackupContents::rows`].

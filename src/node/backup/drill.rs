@@ -55,7 +55,7 @@ pub(super) async fn rehearse(node: &Node, backup: Backup, scratch: &Path) -> Res
 
 /// Every n-th key from a random one on, so that drills cover all keys over time.
 fn draw_sample(contents: &BackupContents) -> Result<Vec<KeyId>, BackupError> {
-    let stride = contents.rows.count(Table::Key as u8).div_ceil(SAMPLE_KEYS).max(1);
+    let stride = contents.count_keys().div_ceil(SAMPLE_KEYS).max(1);
     let (mut place, mut sample) = (Uuid::new_v4().as_u64_pair().1 % stride, Vec::new());
     contents.for_each_key(|key| {
         sample.extend(place.is_multiple_of(stride).then_some(key.id));

@@ -19,7 +19,7 @@ use strongroom_store::{StoreError, format};
 use strongroom_values::ids::ClusterId;
 
 /// Tells apart the builds of one version whose censuses differ.
-const LAYOUT: u32 = 2;
+const LAYOUT: u32 = 3;
 
 /// The file of a data directory.
 #[derive(Debug, Clone)]

@@ -52,5 +52,5 @@ pub(super) fn keys_in(key: &[u8], value: &[u8]) -> Vec<KeyRecord> {
 /// The row, if it is one of this table.
 pub(super) fn decoded<R: Row>(key: &[u8], value: &[u8]) -> Option<R> {
     let (_, key) = key.split_first().filter(|(table, _)| **table == R::TABLE as u8)?;
-    decode_row::<R>(value).ok().filter(|row| row.key() == key)
+    decode_row::<R>(value).ok().filter(|row| R::TABLE.is_numbered() || row.key() == key)
 }

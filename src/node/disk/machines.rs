@@ -1,13 +1,10 @@
-//! All rows about each machine, from one scan of the database. The scan writes them to temporary files, which
-//! are then joined machine by machine.
+//! All rows about each machine, from one scan of the database. The scan finds them table by table, and by the numbers of their
+//! machines. They are sorted in temporary files, so that they come machine by machine in the order of ids.
 //!
-//! All of these tables are in the order of machine ids, and are read side by side. Of each machine's changes, only the one in force at the requested
-//! time is taken, and the next one.
+//! Of each machine's changes, only the one in force at the requested time is taken, and the next one.
 
-use std::iter::Peekable;
-
-use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use std::iter::Peekable;
 use strongroom_domain::compliance::CompliancePolicyRecord;
 use strongroom_domain::compliance::rules::{FormerPolicy, ReportRules, StoredPolicy};
 use strongroom_domain::computers::Computer;
@@ -19,17 +16,21 @@ use strongroom_domain::enrolment::RevokedKeys;
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::{Bundle, remove_secret};
+use strongroom_domain::state::numbers::name_in_row;
 use strongroom_domain::state::{StateError, Table};
+use strongroom_rows::terms::Number;
 use strongroom_store::StoreError;
 use strongroom_store::export::RowSink;
 use strongroom_store::format::record;
-use strongroom_store::spool::{Spool, SpoolReader, SpoolRecord, SpoolWriter};
+use strongroom_store::spool::Spool;
+use strongroom_store::spool::sort::{Sorted, Sorter};
 use strongroom_values::ids::Timestamp;
 
 /// The tables for a [`MachineSink`] that reports on a time in the past.
 pub const TABLES_WITH_CHANGES: &[Table] = &[
     Table::Policy,
     Table::CompliancePolicy,
+    Table::Numbered,
     Table::Computer,
     Table::KeyApart,
     Table::LastContact,
@@ -49,40 +50,67 @@ pub struct MachineSink {
     reveals: Option<PolicyRecord>,
     former_policies: Vec<FormerPolicy>,
     revoked_keys: RevokedKeys,
-    machines: SpoolWriter,
-    former_facts: SpoolWriter,
-    contacts: SpoolWriter,
-    exemptions: SpoolWriter,
+    names: Names,
     changes: ChangeFilter,
-    keys: SpoolWriter,
+    /// Under the id of their machine, a zero byte, their table, and the rest of their keys.
+    rows: Sorter,
+}
+
+/// The id of each number, in the order of numbers.
+#[derive(Default)]
+struct Names {
+    ids: Vec<u8>,
+    /// Each number, and where its id ends.
+    ends: Vec<(Number, u32)>,
+}
+
+impl Names {
+    fn add(&mut self, number: Number, id: &[u8]) {
+        self.ids.extend_from_slice(id);
+        self.ends.push((number, self.ids.len() as u32));
+    }
+
+    /// The key under which the row with the stored `key` is sorted.
+    fn sort_key(&self, table: Table, key: &[u8]) -> Result<Vec<u8>, StoreError> {
+        let parts = key.split_first_chunk().and_then(|(number, rest)| {
+            let place = self.ends.binary_search_by_key(number, |(number, _)| *number).ok()?;
+            let start = self.ends[..place].last().map_or(0, |(_, end)| *end);
+            Some((&self.ids[start as usize..self.ends[place].1 as usize], rest))
+        });
+        let (id, rest) =
+            if table.is_numbered() { parts.ok_or_else(|| damaged(Table::Numbered))? } else { (key, &[][..]) };
+        Ok([id, &[0, table as u8], rest].concat())
+    }
 }
 
 impl RowSink for MachineSink {
     fn take(&mut self, number: u8, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
-        let unexpected =
-            || unreadable(format!("internal error: the report read the unexpected table {number}"));
-        let table =
-            *TABLES_WITH_CHANGES.iter().find(|table| **table as u8 == number).ok_or_else(unexpected)?;
+        let table = *TABLES_WITH_CHANGES.iter().find(|table| **table as u8 == number).ok_or_else(|| {
+            unreadable(format!("internal error: the report read the unexpected table {number}"))
+        })?;
         match table {
             Table::CompliancePolicy => self.policy = Some(decoded(table, value)?),
             Table::Policy => self.reveals = Some(decoded(table, value)?),
             Table::FormerPolicy => self.former_policies.push(decoded(table, value)?),
             Table::RevokedKeys => self.revoked_keys = decoded(table, value)?,
-            Table::FormerFact => self.former_facts.write(key, value)?,
+            Table::Numbered => {
+                let (number, id) = key.first_chunk().zip(name_in_row(value)).ok_or_else(|| damaged(table))?;
+                self.names.add(*number, id);
+            }
             Table::Computer => {
                 let mut computer: Computer = decoded(table, value)?;
                 computer.keys.iter_mut().for_each(remove_secret);
-                self.machines.write(key, &record::encode(&computer))?;
+                self.rows.push(&self.names.sort_key(table, key)?, &record::encode(&computer))?;
             }
-            Table::LastContact => self.contacts.write(key, value)?,
-            Table::Exemption => self.exemptions.write(key, value)?,
-            Table::ComplianceChange => self.changes.take(key, value)?,
             Table::KeyApart => {
                 let mut apart: KeyApart = decoded(table, value)?;
                 remove_secret(&mut apart.stored);
-                self.keys.write(key, &record::encode(&apart))?;
+                self.rows.push(&self.names.sort_key(table, key)?, &record::encode(&apart))?;
             }
-            _ => return Err(unexpected()),
+            Table::ComplianceChange => {
+                self.changes.take(&self.names.sort_key(table, key)?, value, &mut self.rows)?
+            }
+            _ => self.rows.push(&self.names.sort_key(table, key)?, value)?,
         }
         Ok(())
     }
@@ -92,17 +120,16 @@ impl MachineSink {
     /// An empty sink. Of the changes it takes those [around](strongroom_domain::computers::reported::history::around)
     /// `as_of`.
     pub fn new(spool: Spool, as_of: Option<Timestamp>) -> Result<Self, StoreError> {
+        // A disk without room should refuse the report before the scan.
+        drop(spool.file()?);
         Ok(Self {
             policy: None,
             reveals: None,
             former_policies: Vec::new(),
             revoked_keys: RevokedKeys::default(),
-            machines: spool.file()?,
-            former_facts: spool.file()?,
-            contacts: spool.file()?,
-            exemptions: spool.file()?,
-            changes: ChangeFilter { as_of, most: AROUND_MAX, last: None, count: None, taken: spool.file()? },
-            keys: spool.file()?,
+            names: Names::default(),
+            changes: ChangeFilter { as_of, most: AROUND_MAX, last: None, count: None },
+            rows: Sorter::new(spool),
         })
     }
 
@@ -127,16 +154,11 @@ impl MachineSink {
     ///
     /// # Errors
     /// [`StoreError::SpoolFull`], [`StoreError::Io`]; [`StoreError::State`] if a row does not decode.
-    pub fn bundles(self) -> Result<Bundles, StoreError> {
-        let peekable = |writer: SpoolWriter| Ok::<_, StoreError>(writer.finish()?.reader().peekable());
-        Ok(Bundles {
-            machines: self.machines.finish()?.reader(),
-            contacts: peekable(self.contacts)?,
-            exemptions: peekable(self.exemptions)?,
-            former_facts: peekable(self.former_facts)?,
-            changes: peekable(self.changes.finish()?)?,
-            keys: peekable(self.keys)?,
-        })
+    pub fn bundles(mut self) -> Result<Bundles, StoreError> {
+        if let Some((key, value)) = self.changes.last {
+            self.rows.push(&key, &value)?;
+        }
+        Ok(Bundles(self.rows.finish()?.peekable()))
     }
 }
 
@@ -150,12 +172,11 @@ struct ChangeFilter {
     last: Option<(Vec<u8>, Vec<u8>)>,
     /// The last machine whose changes were taken, and their number.
     count: Option<(Vec<u8>, usize)>,
-    taken: SpoolWriter,
 }
 
 impl ChangeFilter {
-    /// Takes the next change, in the order of machines and times.
-    fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    /// Takes the next change, machine by machine in the order of times.
+    fn take(&mut self, key: &[u8], value: &[u8], taken: &mut Sorter) -> Result<(), StoreError> {
         let Some((machine, at)) = ComplianceChange::parts(key) else {
             return Err(unreadable("a record of the compliance history is damaged".to_owned()));
         };
@@ -164,12 +185,12 @@ impl ChangeFilter {
         let is_of_another =
             |key: &[u8]| ComplianceChange::parts(key).is_none_or(|(other, _)| other != machine);
         if let Some((key, value)) = self.last.take_if(|(last, _)| !is_by_then || is_of_another(last)) {
-            self.write(&key, &value)?;
+            self.write(&key, &value, taken)?;
         }
         if is_by_then {
             self.last = Some((key.to_vec(), value.to_vec()));
         } else if self.taken_of(machine) < self.most {
-            self.write(key, value)?;
+            self.write(key, value, taken)?;
         }
         Ok(())
     }
@@ -178,52 +199,34 @@ impl ChangeFilter {
         self.count.as_ref().filter(|(of, _)| of == machine).map_or(0, |(_, count)| *count)
     }
 
-    fn write(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    fn write(&mut self, key: &[u8], value: &[u8], taken: &mut Sorter) -> Result<(), StoreError> {
         if let Some((machine, _)) = ComplianceChange::parts(key) {
             self.count = Some((machine.to_vec(), self.taken_of(machine) + 1));
         }
-        self.taken.write(key, value)
-    }
-
-    fn finish(mut self) -> Result<SpoolWriter, StoreError> {
-        if let Some((key, value)) = self.last {
-            self.taken.write(&key, &value)?;
-        }
-        Ok(self.taken)
+        taken.push(key, value)
     }
 }
 
 /// All rows about each machine, in the order of machine ids.
-pub struct Bundles {
-    machines: SpoolReader,
-    contacts: Peekable<SpoolReader>,
-    exemptions: Peekable<SpoolReader>,
-    former_facts: Peekable<SpoolReader>,
-    changes: Peekable<SpoolReader>,
-    keys: Peekable<SpoolReader>,
-}
+pub struct Bundles(Peekable<Sorted>);
 
 impl Bundles {
-    fn bundle(&mut self, id: &[u8], machine: &[u8]) -> Result<Bundle, StoreError> {
-        // In other tables, the keys of a machine's rows begin with this.
-        let prefix = [id, &[0]].concat();
-        let is_of_machine = |key: &[u8]| key.starts_with(&prefix);
-        let contact = one(&mut self.contacts, Table::LastContact, id)?;
-        let exemption = one(&mut self.exemptions, Table::Exemption, id)?;
-        let mut keys = Vec::new();
-        while let Some(value) = taken(&mut self.keys, &prefix, is_of_machine)? {
-            keys.push(decoded::<KeyApart>(Table::KeyApart, &value)?.stored);
+    /// The rows of the next id; `None` if they belong to no machine.
+    fn bundle(&mut self, id: &[u8]) -> Result<Option<Bundle>, StoreError> {
+        let (mut machine, mut contact, mut exemption) = (None, None, None);
+        let (mut keys, mut changes, mut past) = (Vec::new(), Vec::new(), MachinePast::default());
+        while let Some(row) = self.0.next_if(|row| !matches!(row, Ok((key, _)) if !key.starts_with(id))) {
+            let (key, value) = row?;
+            match TABLES_WITH_CHANGES.iter().find(|table| **table as u8 == key[id.len()]).copied() {
+                Some(table @ Table::Computer) => machine = Some(decoded(table, &value)?),
+                Some(table @ Table::LastContact) => contact = Some(decoded(table, &value)?),
+                Some(table @ Table::Exemption) => exemption = Some(decoded(table, &value)?),
+                Some(table @ Table::KeyApart) => keys.push(decoded::<KeyApart>(table, &value)?.stored),
+                Some(table @ Table::ComplianceChange) => changes.push(decoded(table, &value)?),
+                _ => past.0.push(decoded(Table::FormerFact, &value)?),
+            }
         }
-        let mut changes = Vec::new();
-        while let Some(value) = taken(&mut self.changes, &prefix, is_of_machine)? {
-            changes.push(decoded(Table::ComplianceChange, &value)?);
-        }
-        let mut past = MachinePast::default();
-        while let Some(value) = taken(&mut self.former_facts, &prefix, is_of_machine)? {
-            past.0.push(decoded(Table::FormerFact, &value)?);
-        }
-        let machine = decoded(Table::Computer, machine)?;
-        Ok(Bundle { machine, contact, exemption, keys, changes, past }.completed())
+        Ok(machine.map(|machine| Bundle { machine, contact, exemption, keys, changes, past }.completed()))
     }
 }
 
@@ -231,38 +234,24 @@ impl Iterator for Bundles {
     type Item = Result<Bundle, StoreError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let machine = self.machines.next()?;
-        Some(machine.and_then(|(id, machine)| self.bundle(&id, &machine)))
+        loop {
+            // With its zero byte. After an error, any beginning takes the row.
+            let key = self.0.peek()?.as_ref().map_or(&[][..], |(key, _)| key);
+            let id = key.split_inclusive(|byte| *byte == 0).next().unwrap_or_default().to_vec();
+            if let Some(bundle) = self.bundle(&id).transpose() {
+                return Some(bundle);
+            }
+        }
     }
-}
-
-/// The row under `key`, found as in [`taken`].
-fn one<T: DeserializeOwned>(
-    records: &mut Peekable<impl Iterator<Item = Result<SpoolRecord, StoreError>>>,
-    table: Table,
-    key: &[u8],
-) -> Result<Option<T>, StoreError> {
-    taken(records, key, |found| found == key)?.map(|value| decoded(table, &value)).transpose()
-}
-
-/// The next value from `key` on, if `is_wanted` accepts its key. Earlier records belong to no machine and are
-/// skipped.
-fn taken(
-    records: &mut Peekable<impl Iterator<Item = Result<SpoolRecord, StoreError>>>,
-    key: &[u8],
-    is_wanted: impl Fn(&[u8]) -> bool,
-) -> Result<Option<Bytes>, StoreError> {
-    while let Some(before) = records.next_if(|record| !matches!(record, Ok((found, _)) if found[..] >= *key))
-    {
-        before?;
-    }
-    let next = records.next_if(|record| record.as_ref().is_ok_and(|(found, _)| is_wanted(found)));
-    Ok(next.transpose()?.map(|(_, value)| value))
 }
 
 fn decoded<T: DeserializeOwned>(table: Table, value: &[u8]) -> Result<T, StoreError> {
-    record::decode(value)
-        .map_err(|error| unreadable(format!("a record in the table {table:?} is damaged: {error}")))
+    let row = if table.is_indexed() { record::decode_start(value) } else { record::decode(value) };
+    row.map_err(|error| unreadable(format!("a record in the table {table:?} is damaged: {error}")))
+}
+
+fn damaged(table: Table) -> StoreError {
+    unreadable(format!("a record in the table {table:?} is damaged or missing"))
 }
 
 /// A failure of the report, not of the database: the scrub finds those.

@@ -3,13 +3,14 @@
 //! `raft::salvage` gives it back from the old one.
 
 use strongroom_domain::audit::{Event as _, EventKind, Heads};
-use strongroom_domain::keys::KeyIndex;
+use strongroom_domain::computers::Computer;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::state::Table;
 use strongroom_domain::state::rows::{ONLY_ROW, number_key};
 use strongroom_domain::trail::AuditRecord;
 use strongroom_store::StoreError;
 use strongroom_store::replaced::StoredRows;
-use strongroom_upgrade::{comparable_upto, decode_row};
+use strongroom_upgrade::{TABLES_WITH_KEYS, comparable_upto, decode_row, keys_in_row};
 
 /// The node's [`HasMore`](strongroom_store::replaced::HasMore).
 pub(super) fn has_more(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
@@ -19,18 +20,46 @@ pub(super) fn has_more(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) ->
 
 /// Whether `old` has a key of an entry up to `upto` that `new` lacks, or holds with another secret.
 fn has_more_keys(old: &StoredRows<'_>, new: &StoredRows<'_>, upto: u64) -> Result<bool, StoreError> {
-    let secret = |value: &[u8]| decode_row::<KeyIndex>(value).map(|key| key.fingerprint);
-    let mut kept = new.table(Table::Key as u8).peekable();
-    for row in old.table(Table::Key as u8) {
-        let (id, key) = row?;
-        while kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other < id)).is_some() {}
-        match kept.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other == id)) {
-            Some(Ok((_, same))) if same == key || secret(&same).ok() == secret(&key).ok() => {}
-            _ if decode_row::<KeyIndex>(&key).is_ok_and(|key| key.position.index > upto) => {}
-            _ => return Ok(true),
+    // Eight bytes of a keyed hash tell secrets apart, and a million keys may differ in their rows.
+    let mark = |key: &KeyRecord| (key.id, key.fingerprint.0.first_chunk::<8>().copied());
+    let (mut kept, mut has_more) = (Vec::new(), false);
+    // A key may have moved to another row.
+    keys_in_changed_rows(new, old, |key| kept.push(mark(key)))?;
+    kept.sort_unstable();
+    let has_unreadable = keys_in_changed_rows(old, new, |key| {
+        has_more |= key.position.index <= upto && kept.binary_search(&mark(key)).is_err();
+    })?;
+    Ok(has_more || has_unreadable)
+}
+
+/// Calls `visit` with the keys in those rows of `own` that are not the same in `other`. Returns whether one of these rows may
+/// have a key that cannot be read.
+fn keys_in_changed_rows(
+    own: &StoredRows<'_>,
+    other: &StoredRows<'_>,
+    mut visit: impl FnMut(&KeyRecord),
+) -> Result<bool, StoreError> {
+    let mut has_unreadable = false;
+    for table in TABLES_WITH_KEYS {
+        let mut others = other.table(table).peekable();
+        for row in own.table(table) {
+            let (key, value) = row?;
+            while others.next_if(|row| row.as_ref().is_ok_and(|(other, _)| *other < key)).is_some() {}
+            if others
+                .next_if(|row| row.as_ref().is_ok_and(|row| (&row.0, &row.1) == (&key, &value)))
+                .is_some()
+            {
+                continue;
+            }
+            let keys = keys_in_row(table, &value);
+            has_unreadable |= match table == Table::Computer as u8 {
+                true => decode_row::<Computer>(&value).is_err(),
+                false => keys.is_empty(),
+            };
+            keys.iter().for_each(&mut visit);
         }
     }
-    Ok(false)
+    Ok(has_unreadable)
 }
 
 /// Whether `old` has audited an enrolment or the end of a right in an entry up to `upto`, and `new` has not.

@@ -24,6 +24,7 @@ use super::files::create_dir;
 use super::filter::RowFilter;
 use super::format::{self, FormatError};
 use super::memtable::Changes;
+use super::view::unless_damaged;
 
 /// The key of [`Applied`]: table number 0, which no table of rows has.
 const APPLIED_KEY: &[u8] = &[0];
@@ -180,6 +181,17 @@ impl Database {
             }
         }
         Ok(Slice { rows, stopped_at: None })
+    }
+
+    /// The blocks that may have rows from the key `first` up to the key `end`. One that is damaged does not end them. The
+    /// database must not be written meanwhile.
+    pub fn blocks(&self, first: &[u8], end: &[u8]) -> impl Iterator<Item = Result<Block, StoreError>> {
+        let (mut blocks, mut has_more) = (self.db.range(first..), true);
+        std::iter::from_fn(move || {
+            let found = unless_damaged(|| Ok(has_more.then(|| blocks.next()).flatten().transpose()?));
+            has_more = matches!(&found, Ok(Some((bound, _))) if bound[..] < *end);
+            Some(found.transpose()?.and_then(|(_, packed)| Block::unpack(&packed)))
+        })
     }
 
     /// All rows, in order.

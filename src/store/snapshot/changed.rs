@@ -57,7 +57,8 @@ impl Snapshots {
     ) -> Result<SnapshotFile, StoreError> {
         let Applied { digest, rows, bytes, .. } = later.view.at_rest()?;
         let applied = Applied { digest, rows, bytes, ..applied };
-        let Effect { changes, applied } =
+        later.check()?;
+        let Effect { changes, applied, .. } =
             later.view.effect(later.changes.clone().into_iter(), applied, position)?;
         self.write(&applied, changed(later.view.database.rows(), changes))
     }

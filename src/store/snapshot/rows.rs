@@ -3,12 +3,14 @@
 use std::ops::{Bound, RangeBounds};
 
 use bytes::{Buf as _, Bytes};
+use strongroom_rows::terms::INDEX;
 use strongroom_rows::{StateError, Tables};
 
 use super::SnapshotFile;
 use super::file::damaged;
 use crate::StoreError;
 use crate::database::ShortKey;
+use crate::index::{Index, IndexBuilder};
 use crate::view::{PrefixRange, short_key};
 
 /// Bytes of rows from one key of the index to the next. The index takes some 3 MiB for each GiB of the file.
@@ -20,6 +22,7 @@ pub struct SnapshotRows {
     blocks: Vec<FileBlock>,
     /// The number of rows, by the number of their table.
     counts: Vec<u64>,
+    index: Index,
 }
 
 struct FileBlock {
@@ -36,11 +39,13 @@ impl SnapshotRows {
     pub fn open(file: SnapshotFile) -> Result<Self, StoreError> {
         let (mut blocks, mut counts) = (Vec::<FileBlock>::new(), vec![0; 256]);
         let (mut offset, mut last_key) = (file.rows_offset(), Bytes::new());
+        let mut index = IndexBuilder::default();
         file.read_rows(|key, value| {
             if key <= last_key {
                 return Err(damaged(file.path(), "its records are out of order"));
             }
             counts[usize::from(key[0])] += 1;
+            index.add(&key, &value);
             let length = 8 + key.len() + value.len();
             match blocks.last_mut().filter(|block| block.length < BLOCK_BYTES) {
                 Some(block) => block.length += length,
@@ -49,12 +54,18 @@ impl SnapshotRows {
             (offset, last_key) = (offset + length as u64, key);
             Ok(())
         })?;
-        Ok(Self { file, blocks, counts })
+        Ok(Self { file, blocks, counts, index: index.finish() })
     }
 
     /// The number of rows in `table`.
     pub fn count(&self, table: u8) -> u64 {
         self.counts[usize::from(table)]
+    }
+
+    /// The number of [terms](strongroom_rows::terms) that begin with `prefix`.
+    pub fn count_terms(&self, prefix: &[u8]) -> u64 {
+        let range = PrefixRange::new(INDEX, prefix, None);
+        self.index.keys(range.bounds().0, &range.prefix).count() as u64
     }
 
     /// At most `limit` rows whose keys are in `range`.
@@ -96,7 +107,11 @@ impl Tables for SnapshotRows {
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Vec<Bytes>, StateError> {
-        self.read(&PrefixRange::new(table, prefix, after), limit)
+        let range = PrefixRange::new(table, prefix, after);
+        if table != INDEX {
+            return self.read(&range, limit);
+        }
+        Ok(self.index.keys(range.bounds().0, &range.prefix).take(limit).map(|key| key.slice(1..)).collect())
     }
 }
 

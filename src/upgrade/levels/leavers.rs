@@ -3,12 +3,12 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::lookup::AUDIT_PAGE_MAX;
-use strongroom_domain::computers::UserMachine;
+use strongroom_domain::computers;
 use strongroom_domain::people::departures::{note_freed, note_left};
 use strongroom_domain::people::{PersonEvent, UserNames};
 use strongroom_domain::state::keyed::KeyedRow;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::state::{RowsExt as _, State, StateError, Table};
+use strongroom_domain::state::{State, StateError, Table};
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_values::ids::{Timestamp, UserName};
 
@@ -57,7 +57,7 @@ pub(super) fn store_releases(
             }
             let mut is_user = false;
             for name in &names {
-                is_user |= !state.rows::<UserMachine>(&UserMachine::prefix(name), None, 1)?.is_empty();
+                is_user |= !computers::of_user(state, name, 1)?.is_empty();
             }
             if machines == 0 && is_user {
                 unsure.extend(names);

@@ -47,7 +47,9 @@ pub(super) fn index(state: &mut dyn State, is_missing: bool, at: Timestamp) -> R
             if !secret.keys.contains(&key.id) {
                 secret.add(key.id);
             }
-            state.put(&secret);
+            if secret.needs_row() {
+                state.put(&secret);
+            }
         }
     }
     Ok(())

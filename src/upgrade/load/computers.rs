@@ -6,7 +6,7 @@ use strongroom_domain::computers::devices::agent_record::AgentRecord;
 use strongroom_domain::computers::keys::stored::KeyApart;
 use strongroom_domain::computers::reported::ComplianceRecord;
 use strongroom_domain::computers::{Access, Computer};
-use strongroom_domain::keys::{KeyHistory, KeyIndex, KeyRecord, StoredKey};
+use strongroom_domain::keys::{KeyHistory, KeyRecord, StoredKey};
 use strongroom_domain::state::keyed::{Keyed, KeyedRow};
 use strongroom_domain::state::{StateError, Table, record};
 use strongroom_rows::Tables;
@@ -77,7 +77,6 @@ pub(super) fn load_computer(old: &dyn Tables, row: &mut OldRow<'_>) -> Result<()
             edit::read::<Namesake>(&access).map_err(unreadable(38))?.earlier_namesakes;
         let (access, evidence) = Evidence::split(access, hosted(38)?).map_err(unreadable(38))?;
         computer.access = Access { machine: machine.id.clone(), ..access };
-        computer.access.indexed_users().values().for_each(|user| row.add(user));
         row.add(&Keyed { key: Evidence::row_key(&machine.id), row: evidence });
     } else if !machine.users.is_empty() {
         let users = ListedUsers(machine.users.into_iter().zip(machine.users_seen_at).collect());
@@ -92,7 +91,6 @@ pub(super) fn load_key(old: &dyn Tables, row: &mut OldRow<'_>) -> Result<(), Sta
     let key: KeyRecord = decode(row.table, "KeyRecord", row.value)?;
     let listed = old.get(7, &[key.machine.as_str().as_bytes(), &[0], row.key].concat());
     let is_archived = matches!(listed, Ok(None));
-    row.add(&KeyIndex::of(&key, is_archived));
     let history = part(old, 18, row.key).ok().flatten().unwrap_or_default();
     let made_at = part(old, 32, row.key).ok().flatten().map(|origin: Origin| origin.made_at);
     row.add(&KeyApart { stored: StoredKey { key, history, made_at }, is_archived });
@@ -119,13 +117,16 @@ fn part<T: DeserializeOwned>(old: &dyn Tables, table: u8, key: &[u8]) -> Result<
     old.get(table, key)?.map(|value| decode(table, name, &value)).transpose()
 }
 
+/// The tables in which any release has stored keys.
+pub const TABLES_WITH_KEYS: [u8; 3] = [6, Table::Computer as u8, Table::KeyApart as u8];
+
 /// The keys in a single row of `table` that any release may have stored. The row may be damaged.
 pub fn keys_in_row(table: u8, value: &[u8]) -> Vec<KeyRecord> {
     let keys = match table {
         6 if old::is_old(value) => return Vec::from_iter(old::decode("KeyRecord", value)),
         _ if table == Table::Computer as u8 => Computer::keys_in(value),
         _ if table == Table::KeyApart as u8 => {
-            Vec::from_iter(record::decode(value).map(|row: KeyApart| row.stored))
+            Vec::from_iter(record::decode_start(value).map(|row: KeyApart| row.stored))
         }
         _ => Vec::new(),
     };

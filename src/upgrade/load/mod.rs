@@ -52,13 +52,14 @@ use strongroom_domain::salvage::{AwaitedPast, HandedOver, LastEnding, LastErasur
 use strongroom_domain::state::decision::Decision;
 use strongroom_domain::state::features::{FeatureLevelRecord, ReviewRecord};
 use strongroom_domain::state::keyed::{Keyed, KeyedRow};
+use strongroom_domain::state::numbers::Numbering;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::state::{Row, Rows, Table};
+use strongroom_domain::state::{Row, Rows, Table, encode_row};
 use strongroom_domain::trail::AuditRecord;
 use strongroom_rows::encoding::FormatError;
 use strongroom_rows::{StateError, Tables, record};
 use strongroom_store::StoreError;
-use strongroom_store::rewritten::PutRow;
+use strongroom_store::rewritten::{NextRow, PutRow};
 use strongroom_store::view::View;
 use strongroom_values::ids::Timestamp;
 
@@ -68,7 +69,7 @@ use crate::old::edit::{self, field};
 use crate::old::{self};
 
 pub(crate) use self::computers::ListedUsers;
-pub use self::computers::keys_in_row;
+pub use self::computers::{TABLES_WITH_KEYS, keys_in_row};
 
 mod computers;
 
@@ -111,13 +112,27 @@ fn load(
     if !is_of_earlier_release(view)? {
         return Ok(view.clone());
     }
-    view.rewritten(scratch, |table, key, value, put| load_row(view, table, key, value, put), on_damage)
+    let mut numbering = Numbering::default();
+    let convert = |row: NextRow<'_>, put: PutRow<'_>| match row {
+        Some((table, key, value)) => {
+            load_row(view, table, key, value, &mut |table, key, value| numbering.add(table, key, value, put))
+        }
+        None => {
+            numbering.finish(put);
+            Ok(())
+        }
+    };
+    view.rewritten(scratch, convert, on_damage)
 }
 
 /// Decodes a single row that any release may have stored. An old one lacks what only [`loaded`] can add, such as the line
 /// of an audit record.
 pub fn decode_row<R: Row>(value: &[u8]) -> Result<R, FormatError> {
-    if old::is_old(value) { old::decode(old::type_of(R::TABLE as u8)?, value) } else { record::decode(value) }
+    match old::is_old(value) {
+        true => old::decode(old::type_of(R::TABLE as u8)?, value),
+        false if R::TABLE.is_indexed() => record::decode_start(value),
+        false => record::decode(value),
+    }
 }
 
 /// Decodes a file with the keys of log entries that were cut off, which any release may have written.
@@ -148,13 +163,16 @@ struct FurtherFields {
     proofs_since: Option<Timestamp>,
 }
 
+/// Takes the table, the key and the value of a row, as the rules know it.
+pub(crate) type PutLoaded<'a> = &'a mut dyn FnMut(Table, &[u8], Vec<u8>);
+
 /// Puts the rows that take the place of one of the `old` rows.
 pub(crate) fn load_row(
     old: &dyn Tables,
     table: u8,
     key: &[u8],
     value: &[u8],
-    put: PutRow<'_>,
+    put: PutLoaded<'_>,
 ) -> Result<(), StateError> {
     let mut row = OldRow { table, key, value, put };
     let further = || -> Result<FurtherFields, StateError> {
@@ -248,7 +266,13 @@ pub(crate) fn load_row(
         (39, _) => row.same::<Person>(),
         (40, _) => row.same::<PersonIndex>(),
         (41, _) => row.same::<AuditExpiry>(),
-        (42, _) => row.same::<SecretRecord>(),
+        (42, _) => {
+            let secret: SecretRecord = decode(table, "SecretRecord", value)?;
+            if secret.needs_row() {
+                row.add(&secret);
+            }
+            Ok(())
+        }
         (43, _) => row.changed(|row: IndexProgress| Keyed { key: IndexProgress::KEY.to_vec(), row }),
         (44, _) => row.same::<KeySources>(),
         (45, _) => row.same::<ImportLog>(),
@@ -270,7 +294,7 @@ struct OldRow<'a> {
     table: u8,
     key: &'a [u8],
     value: &'a [u8],
-    put: PutRow<'a>,
+    put: PutLoaded<'a>,
 }
 
 impl OldRow<'_> {
@@ -306,7 +330,7 @@ impl OldRow<'_> {
     }
 
     fn add<R: Row>(&mut self, row: &R) {
-        (self.put)(R::TABLE as u8, &row.key(), record::encode(row));
+        (self.put)(R::TABLE, &row.key(), encode_row(row));
     }
 }
 

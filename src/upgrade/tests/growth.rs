@@ -517,7 +517,10 @@ impl From<OldRows> for Written {
         for (table, key, value) in stored {
             let mut put = |table, key: &[u8], value| rows.push((table, key.to_vec(), value));
             match old::is_old(&value) {
-                true => load_row(&RawRows::default(), table, &key, &value, &mut put).unwrap(),
+                true => load_row(&RawRows::default(), table, &key, &value, &mut |table, key, value| {
+                    put(table as u8, key, value)
+                })
+                .unwrap(),
                 false => put(table, &key, value),
             }
         }

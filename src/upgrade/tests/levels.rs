@@ -19,10 +19,12 @@ use strongroom_domain::reveals::decide::reason_for;
 use strongroom_domain::salvage::LastEnding;
 use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord};
 use strongroom_domain::state::keyed::KeyedRow as _;
+use strongroom_domain::state::numbers::Numbering;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Row, RowsExt as _, StateError, StateExt as _, Table};
 use strongroom_domain::ties::account::Account;
 use strongroom_domain::ties::drives::DriveKey;
+use strongroom_rows::terms::{self, INDEX};
 use strongroom_rows::{Tables, TablesMut};
 use strongroom_values::ids::{LogPosition, Timestamp, UserName};
 
@@ -46,14 +48,30 @@ impl RawRows {
 
     /// Today's rows for these old ones.
     pub fn loaded(&self) -> Self {
-        let mut rows = BTreeMap::new();
+        let (mut rows, mut numbering) = (Self::default(), Numbering::default());
+        let mut put = |table, key: &[u8], value: Vec<u8>| {
+            assert_eq!(rows.get(table, key).unwrap(), None);
+            rows.set(table, key, &|bytes| bytes.extend(&value));
+        };
         for ((table, key), value) in &self.0 {
-            let mut put = |table, key: &[u8], value: Vec<u8>| {
-                assert!(rows.insert((table, key.to_vec()), value.into()).is_none())
-            };
-            load_row(self, *table, key, value, &mut put).unwrap();
+            load_row(self, *table, key, value, &mut |table, key, value| {
+                numbering.add(table, key, value, &mut put)
+            })
+            .unwrap();
         }
-        Self(rows)
+        numbering.finish(&mut put);
+        rows
+    }
+
+    fn change(&mut self, table: u8, key: &[u8], value: Option<Bytes>) {
+        let before = self.0.remove(&(table, key.to_vec()));
+        if let Some(number) = terms::number_in(table, key) {
+            for (term, is_gained) in terms::changed(before.as_deref(), value.as_deref()) {
+                let entry = [term, number].concat();
+                self.change(INDEX, &entry, is_gained.then(|| entry.clone().into()));
+            }
+        }
+        self.0.extend(value.map(|value| ((table, key.to_vec()), value)));
     }
 
     fn of_tables(&self, is_wanted: impl Fn(u8) -> bool) -> Vec<(&(u8, Vec<u8>), &Bytes)> {
@@ -84,11 +102,15 @@ impl TablesMut for RawRows {
     fn set(&mut self, table: u8, key: &[u8], encode: &dyn Fn(&mut Vec<u8>)) {
         let mut value = Vec::new();
         encode(&mut value);
-        self.0.insert((table, key.to_vec()), value.into());
+        self.change(table, key, Some(value.into()));
     }
 
     fn unset(&mut self, table: u8, key: &[u8]) {
-        self.0.remove(&(table, key.to_vec()));
+        self.change(table, key, None);
+    }
+
+    fn fail(&mut self, error: StateError) {
+        panic!("{error}");
     }
 }
 
@@ -148,7 +170,7 @@ impl Case {
 /// The tables that say who uses a computer, and those with the past. What they mean is tested, and not their rows.
 fn is_about_users(table: u8) -> bool {
     use Table::*;
-    [Computer, KeyApart, UserMachine, Visits, Decision, Upgrade, FormerFact, FormerPolicy, RevokedKeys]
+    [Computer, KeyApart, Hit, Visits, Decision, Upgrade, FormerFact, FormerPolicy, RevokedKeys]
         .map(|table| table as u8)
         .contains(&table)
 }

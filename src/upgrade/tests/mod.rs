@@ -39,7 +39,7 @@ use strongroom_domain::compliance::upload::UploadOutcome;
 use strongroom_domain::computers::devices::enrolled::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
 use strongroom_domain::computers::names::MachineName;
 use strongroom_domain::computers::reported::Merged;
-use strongroom_domain::computers::{Computer, ComputerEvent, UserMachine};
+use strongroom_domain::computers::{Computer, ComputerEvent};
 use strongroom_domain::context::requests::{Remembered, RequestRow, RequestSlot};
 use strongroom_domain::denials::{DenialEvent, DenialTally};
 use strongroom_domain::dispatch::{Action, Command, Reply};

@@ -19,12 +19,11 @@ fn rows_of_every_table_keep_decoding() {
     rows.check("row heads", &Heads { last_stamp: Timestamp(8), audit, requests: 70_000 });
     rows.check("row keyring", &keyring());
     rows.check("row node", &node());
-    rows.check("row user-machine", &UserMachine { user: user.clone(), machine: machine.clone() });
     rows.check("row audit initialized", &audit_record(AuditEvent::Cluster(ClusterEvent::ClusterInitialized)));
     // The test below and `remembered_replies_keep_decoding` have these rows.
-    rows.0.extend(
-        [Table::Computer, Table::Key, Table::KeyApart, Table::Request].map(|table| format!("{table:?}")),
-    );
+    rows.0.extend([Table::Computer, Table::KeyApart, Table::Request].map(|table| format!("{table:?}")));
+    // No earlier release had these.
+    rows.0.extend([Table::LastNumber, Table::Numbered, Table::Hit].map(|table| format!("{table:?}")));
     let slot = RequestSlot { slot: 16_383, request: RequestId(Uuid::from_u128(0x11)) };
     rows.check("row request-slot", &slot);
     rows.check("row departed-node", &DepartedNode { id: 2, at: Timestamp(7), journal_missing_since: None });

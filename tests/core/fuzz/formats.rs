@@ -9,15 +9,15 @@ use strongroom_domain::audit::Heads;
 use strongroom_domain::cluster::{ClusterRecord, DepartedNode, NodeRecord, ResealRecord};
 use strongroom_domain::compliance::CompliancePolicyRecord;
 use strongroom_domain::compliance::exemptions::ExemptionTally;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::exemption::Exemption;
 use strongroom_domain::computers::keys::stored::KeyApart;
 use strongroom_domain::computers::reported::{ComplianceChange, HistoryIndex, LastContact};
-use strongroom_domain::computers::{Computer, UserMachine};
 use strongroom_domain::context::requests::RequestSlot;
 use strongroom_domain::denials::DenialTally;
 use strongroom_domain::dispatch::{Action, Answer, Command};
 use strongroom_domain::escrow::Escrow;
-use strongroom_domain::keys::{KeyIndex, KeyringRecord};
+use strongroom_domain::keys::KeyringRecord;
 use strongroom_domain::people;
 use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::reveals::approval::UsedApproval;
@@ -94,9 +94,7 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         PolicyRecord,
         Computer,
         people::Person,
-        UserMachine,
         LastContact,
-        KeyIndex,
         KeyApart,
         Approval,
         UsedApproval,
@@ -123,7 +121,7 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
     today.extend(replica.state.encoded().map(|(.., value)| value.to_vec()));
     let check = |bytes: &[u8]| {
         drop(check(bytes));
-        drop([Table::Computer, Table::Key, Table::KeyApart].map(|table| keys_in_row(table as u8, bytes)));
+        drop(strongroom_upgrade::TABLES_WITH_KEYS.map(|table| keys_in_row(table, bytes)));
     };
     fuzz("old rows", 1_000, VALUE, old, check);
     fuzz("rows", 1_000, VALUE, today, check);

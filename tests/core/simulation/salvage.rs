@@ -83,6 +83,6 @@ impl Life {
 /// # Errors
 /// It does not open.
 pub fn keys_of(state: &Replaced) -> io::Result<Vec<KeyRecord>> {
-    let view = state.view()?;
+    let view = state.view()?.0;
     Ok(computers::keys_after(&view, None, usize::MAX).expect("read"))
 }

@@ -352,7 +352,7 @@ async fn a_row_that_applying_cannot_read_is_healed_by_reopening() {
     let (expected, position) = (node.expected.clone(), LogPosition { term: 1, index: node.next });
     let mut removal = Transaction::over(node.storage.state_store.view().unwrap());
     expected.encoded().for_each(|(table, key, _)| removal.remove(table, key));
-    let entry = Payload::Decision(removal.into_decision());
+    let entry = Payload::Decision(removal.into_decision().unwrap());
     node.storage.close().await.unwrap();
     drop(node);
     StoppedDatabase::open(databases(&dir.path().join("base"))[0].parent().unwrap()).damage();

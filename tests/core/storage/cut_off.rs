@@ -158,7 +158,10 @@ async fn rows_behind_a_gap_replace_no_key_and_no_keyring() {
     resealed.sealed.key_version = 2;
     change_key(&mut rows, resealed.id, |stored| stored.key = resealed.clone()).unwrap();
     rows.put(&KeyringRecord { generation: 3, current_key_version: 2, age_file: vec![2] });
-    let entry = (LogPosition { term: 1, index: node.next }, Payload::Decision(rows.into_decision()).encode());
+    let entry = (
+        LogPosition { term: 1, index: node.next },
+        Payload::Decision(rows.into_decision().unwrap()).encode(),
+    );
     node.storage.log.append(vec![entry], drop).await.unwrap();
     node.storage.log.sync().await.unwrap();
 

@@ -4,9 +4,9 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use strongroom_domain::computers::Computer;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::reported::{MachineReport, history};
 use strongroom_domain::dispatch::Action;
-use strongroom_domain::keys::KeyIndex;
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_node::disk::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
@@ -21,7 +21,7 @@ use strongroom_values::ids::{KeyId, Role, Timestamp};
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};
 
-const KEYS_AND_AUDIT: &[Table] = &[Table::Key, Table::Audit];
+const KEYS_AND_AUDIT: &[Table] = &[Table::Computer, Table::Audit];
 /// Longest a test waits for something that should happen at once.
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -35,7 +35,7 @@ fn manual() -> StorageOptions {
 
 /// Counts rows, and waits at the first of them until it is told to go on.
 struct Gate {
-    keys: Vec<KeyIndex>,
+    keys: Vec<KeyId>,
     others: usize,
     begun: Option<Sender<()>>,
     go_on: Receiver<()>,
@@ -57,11 +57,15 @@ impl RowSink for Gate {
             self.go_on.recv_timeout(PATIENCE).unwrap();
         }
         match table {
-            _ if table == Table::Key as u8 => self.keys.push(format::record::decode(value).unwrap()),
+            _ if table == Table::Computer as u8 => self.keys.extend(ids_in(value)),
             _ => self.others += 1,
         }
         Ok(())
     }
+}
+
+fn ids_in(computer: &[u8]) -> impl Iterator<Item = KeyId> + use<> {
+    Computer::keys_in(computer).into_iter().map(|stored| stored.key.id)
 }
 
 /// An export that stands at its first row.
@@ -94,7 +98,7 @@ async fn an_export_is_of_one_index_and_writes_go_on_during_it() {
     release.send(()).unwrap();
     let (gate, upto) = export.await.unwrap().unwrap();
     assert_eq!(upto, at);
-    let ids: Vec<_> = gate.keys.iter().map(|key| key.id).collect();
+    let ids = gate.keys;
     assert_eq!(
         ids,
         (0..50).map(sample::key_id).collect::<Vec<_>>(),
@@ -194,9 +198,8 @@ struct Writing {
 
 impl RowSink for Writing {
     fn take(&mut self, table: u8, _: &[u8], value: &[u8]) -> Result<(), StoreError> {
-        if table == Table::Key as u8 {
-            self.keys.push(format::record::decode::<KeyIndex>(value).unwrap().id);
-        }
+        assert_eq!(table, Table::Computer as u8);
+        self.keys.extend(ids_in(value));
         // Before, between and after the rows there are.
         let number = self.next * 37 % 1_000;
         super::support::apply_unlogged(&self.state_store, self.next, &sample::escrow(self.next, number))?;
@@ -220,7 +223,7 @@ async fn an_export_does_not_see_concurrent_writes_to_the_database() {
         let state_store = node.storage.state_store.clone();
         let sink =
             Writing { state_store: state_store.clone(), next: node.next, keys: Vec::new(), generations: 0 };
-        let (sink, upto) = state_store.export(numbers(&[Table::Key]), sink).await.unwrap();
+        let (sink, upto) = state_store.export(numbers(&[Table::Computer]), sink).await.unwrap();
         assert_eq!(upto.index(), node.next - 1);
         let expected: Vec<_> = (0..1_000).step_by(10).map(sample::key_id).collect();
         assert_eq!(sink.keys, expected, "{undo_max_bytes}");

@@ -1,7 +1,7 @@
 //! Property tests with random sequences of operations on the store.
 
 use proptest::prelude::*;
-use strongroom_domain::computers::{Computer, UserMachine};
+use strongroom_domain::computers::Computer;
 use strongroom_domain::dispatch::Command;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::{self, RowsExt as _};
@@ -119,12 +119,9 @@ fn pages_are_those_of_memory(node: &Node, expected: &Memory) {
         }
     }
     // A key before the prefix and one behind it.
-    let prefix = UserMachine::prefix(&r"CORP\user5".parse().unwrap());
-    for after in [&b"a"[..], b"zzz"] {
-        assert_eq!(
-            view.rows::<UserMachine>(&prefix, Some(after), 9).unwrap(),
-            expected.rows::<UserMachine>(&prefix, Some(after), 9).unwrap()
-        );
+    for after in [&b"A"[..], b"ZZZ"] {
+        let page = |rows: &dyn state::Rows| rows.rows::<Computer>(b"PC-00", Some(after), 9).unwrap();
+        assert_eq!(page(&view), page(expected));
     }
 }
 

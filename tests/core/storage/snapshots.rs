@@ -5,8 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-use strongroom_domain::computers::{self, UserMachine};
+use strongroom_domain::computers;
 use strongroom_domain::state::RowsExt as _;
+use strongroom_domain::state::terms::{Hit, TermKind};
 use strongroom_replication::storage::state_machine::snapshot_of;
 use strongroom_replication::storage::{ErasureStep, StorageOptions};
 use strongroom_store::StoreError;
@@ -97,7 +98,7 @@ async fn a_row_deleted_at_the_leader_is_gone_where_its_snapshot_is_installed() {
     lagging.storage.state_store.drain().await.unwrap();
     let users = |node: &Node| {
         let view = node.storage.state_store.view().unwrap();
-        view.rows::<UserMachine>(&[], None, usize::MAX).unwrap()
+        view.rows::<Hit>(&TermKind::User.of(&[]), None, usize::MAX).unwrap()
     };
     let [first] = &users(&lagging)[..] else { panic!("the user of one key") };
 

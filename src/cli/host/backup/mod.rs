@@ -90,10 +90,10 @@ impl BackupReport {
     }
 
     pub(super) fn of(contents: &BackupContents) -> Self {
-        let [keys, machines, compliance_reports, audit_records] =
-            [Table::Key, Table::Computer, Table::HistoryIndex, Table::Audit]
+        let [machines, compliance_reports, audit_records] =
+            [Table::Computer, Table::HistoryIndex, Table::Audit]
                 .map(|table| contents.rows.count(table as u8));
-        let offline_recipients = contents.recipients.clone();
+        let (keys, offline_recipients) = (contents.count_keys(), contents.recipients.clone());
         let counts =
             Some(BackupCounts { keys, machines, compliance_reports, audit_records, offline_recipients });
         Self { counts, ..Self::of_manifest(&contents.backup.manifest) }

@@ -5,6 +5,7 @@ mod drives;
 pub mod in_use;
 mod marks;
 pub mod owed;
+pub mod secrets;
 pub(crate) mod shared;
 pub mod stored;
 

@@ -6,17 +6,20 @@
 //! | [apart](KeyApart) | the others: replaced keys, keys with a package, and any beyond [`KEYS_IN_ROW_MAX`] |
 //! | apart, and archived | old keys, which an escrow does not read however many there are |
 //!
-//! The [`KeyIndex`] leads from the id of a key to its computer. Each function fails only if the storage does, or if a row is
+//! The id of a key is a [term](crate::state::terms), which leads to its [location](KeyLocation). Each function fails only if the storage does, or if a row is
 //! missing that another refers to.
 
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::{KeyId, MachineId};
 use strongroom_values::key_state::KeyState;
 use strongroom_values::order::Order as _;
+use uuid::Uuid;
 
+use super::secrets;
 use crate::computers::{Computer, change, lookup};
-use crate::keys::{FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyIndex, KeyRecord, StoredKey};
+use crate::keys::{FIND_ROWS_MAX, KEYS_PER_MACHINE_MAX, KeyRecord, StoredKey};
 use crate::state::rows::{joined, row, terminated};
+use crate::state::terms::{Hit, TermKind};
 use crate::state::{Rows, RowsExt as _, State, StateError, StateExt as _};
 
 /// Most keys in the row of a computer.
@@ -53,15 +56,85 @@ fn prefix(machine: &MachineId, is_archived: bool) -> Vec<u8> {
     joined(terminated(machine.as_str()), &[u8::from(is_archived)])
 }
 
-/// The row key of a [`KeyApart`]. Of a computer's keys, the newest comes first.
-fn row_key(index: &KeyIndex) -> Vec<u8> {
-    let age = (u64::MAX - index.position.index).to_be_bytes();
-    joined(joined(prefix(&index.machine, index.is_archived), &age), index.id.0.as_bytes())
+impl KeyApart {
+    /// What its row key has between the computer and the id. Of a computer's keys, the newest comes first.
+    fn rank(&self) -> Vec<u8> {
+        joined(vec![u8::from(self.is_archived)], &(u64::MAX - self.stored.key.position.index).to_be_bytes())
+    }
+
+    fn row_key(machine: &MachineId, rank: &[u8], id: KeyId) -> Vec<u8> {
+        joined(joined(terminated(machine.as_str()), rank), id.0.as_bytes())
+    }
+
+    fn found_by(&self) -> Vec<Vec<u8>> {
+        let key = &self.stored.key;
+        vec![
+            TermKind::Key.of(&[key.id.0.as_bytes(), &self.rank()]),
+            secrets::term(key.fingerprint, Some(key.id)),
+        ]
+    }
 }
 
-row!(KeyApart, KeyApart, |apart| row_key(&KeyIndex::of(&apart.stored.key, apart.is_archived)), of stored.key.machine);
+row!(KeyApart, KeyApart, |apart| Self::row_key(&apart.stored.key.machine, &apart.rank(), apart.stored.key.id),
+    of stored.key.machine; found by Self::found_by);
+
+/// Where the key with an id is stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyLocation {
+    /// The key.
+    pub id: KeyId,
+    /// Its computer.
+    pub machine: MachineId,
+    /// Its [rank](KeyApart::rank); empty if it is in the row of the computer.
+    rank: Vec<u8>,
+}
+
+impl KeyLocation {
+    /// That of the key with this id, if there is one.
+    pub fn of(rows: &dyn Rows, id: KeyId) -> Result<Option<Self>, StateError> {
+        rows.rows(&TermKind::Key.of(&[id.0.as_bytes()]), None, 1)?.pop().map(Self::of_hit).transpose()
+    }
+
+    /// That of a hit of the kind [`TermKind::Key`].
+    pub fn of_hit(Hit { term, machine, .. }: Hit) -> Result<Self, StateError> {
+        let parts = term.get(1..).and_then(<[u8]>::split_first_chunk);
+        let (id, rank) = parts.ok_or_else(|| StateError("the id of a stored key is damaged".into()))?;
+        Ok(Self { id: KeyId(Uuid::from_bytes(*id)), machine, rank: rank.to_vec() })
+    }
+
+    /// Whether the key is archived.
+    pub fn is_archived(&self) -> bool {
+        self.rank.first() == Some(&1)
+    }
+
+    /// The key.
+    pub fn read(&self, rows: &dyn Rows) -> Result<StoredKey, StateError> {
+        if let Some(row_key) = self.apart() {
+            return Ok(rows.required::<KeyApart>(&row_key)?.stored);
+        }
+        let computer = lookup::required(rows, &self.machine)?;
+        computer.keys.iter().find(|stored| stored.key.id == self.id).cloned().ok_or_else(|| missing(self.id))
+    }
+
+    fn required(rows: &dyn Rows, id: KeyId) -> Result<Self, StateError> {
+        Self::of(rows, id)?.ok_or_else(|| missing(id))
+    }
+
+    fn apart(&self) -> Option<Vec<u8>> {
+        (!self.rank.is_empty()).then(|| KeyApart::row_key(&self.machine, &self.rank, self.id))
+    }
+}
+
+fn missing(id: KeyId) -> StateError {
+    StateError(format!("the key {id} is missing, although another row refers to it").into())
+}
 
 impl Computer {
+    /// The terms of the keys in its row.
+    pub(crate) fn key_terms(&self) -> impl Iterator<Item = Vec<u8>> {
+        let keys = self.keys.iter().map(|stored| &stored.key);
+        keys.flat_map(|key| [TermKind::Key.of(&[key.id.0.as_bytes()]), secrets::term(key.fingerprint, None)])
+    }
     /// How many keys it has, not counting the archived ones.
     pub fn key_count(&self) -> usize {
         self.keys.len() + self.keys_apart
@@ -79,18 +152,9 @@ impl Computer {
     }
 }
 
-/// The key that `index` leads to.
-pub fn indexed_key(rows: &dyn Rows, index: &KeyIndex) -> Result<StoredKey, StateError> {
-    let computer = if index.is_archived { None } else { lookup::machine(rows, &index.machine)? };
-    match computer.iter().flat_map(|computer| &computer.keys).find(|stored| stored.key.id == index.id) {
-        Some(stored) => Ok(stored.clone()),
-        None => Ok(rows.required::<KeyApart>(&row_key(index))?.stored),
-    }
-}
-
 /// The key with this id, with its history.
 pub fn stored_key(rows: &dyn Rows, id: KeyId) -> Result<Option<StoredKey>, StateError> {
-    rows.shared(&id.row_key())?.map(|index| indexed_key(rows, &index)).transpose()
+    KeyLocation::of(rows, id)?.map(|location| location.read(rows)).transpose()
 }
 
 /// The key with this id.
@@ -100,7 +164,7 @@ pub fn key(rows: &dyn Rows, id: KeyId) -> Result<Option<KeyRecord>, StateError> 
 
 /// The key with this id, which must be there.
 pub fn key_of(rows: &dyn Rows, id: KeyId) -> Result<StoredKey, StateError> {
-    indexed_key(rows, &*rows.required_shared(&id.row_key())?)
+    KeyLocation::required(rows, id)?.read(rows)
 }
 
 /// The key with this id, if it is one of `machine` and is not archived.
@@ -109,15 +173,16 @@ pub(crate) fn unarchived_key(
     machine: &MachineId,
     id: KeyId,
 ) -> Result<Option<StoredKey>, StateError> {
-    let index = rows.shared::<KeyIndex>(&id.row_key())?;
-    let index = index.filter(|index| index.machine == *machine && !index.is_archived);
-    index.map(|index| indexed_key(rows, &index)).transpose()
+    let location = KeyLocation::of(rows, id)?.filter(|own| own.machine == *machine && !own.is_archived());
+    location.map(|location| location.read(rows)).transpose()
 }
 
 /// The keys after `after` (`None` for all), in the order of ids; at most `limit` of them.
 pub fn keys_after(rows: &dyn Rows, after: Option<KeyId>, limit: usize) -> Result<Vec<KeyRecord>, StateError> {
-    let page: Vec<KeyIndex> = rows.rows(&[], after.map(|id| id.row_key()).as_deref(), limit)?;
-    page.iter().map(|index| Ok(indexed_key(rows, index)?.key)).collect()
+    // No term of a key is followed by so many of these bytes.
+    let after = after.map(|id| TermKind::Key.of(&[id.0.as_bytes(), &[u8::MAX; 5]]));
+    let page = rows.rows(&TermKind::Key.of(&[]), after.as_deref(), limit)?;
+    page.into_iter().map(|hit| Ok(KeyLocation::of_hit(hit)?.read(rows)?.key)).collect()
 }
 
 /// The keys of `machine` that may still open something, in the order of their ids. Keys that are archived, disputed or
@@ -168,33 +233,32 @@ pub fn first_keys_of(
 
 /// Stores a key of a known computer under an unused id.
 pub fn add_key(state: &mut dyn State, stored: StoredKey, is_archived: bool) -> Result<(), StateError> {
-    state.put_new(&KeyIndex::of(&stored.key, is_archived));
+    debug_assert!(!matches!(KeyLocation::of(state, stored.key.id), Ok(Some(_))), "the id is taken");
     place(state, stored, is_archived)
 }
 
 /// Deletes a key, but not its past or its sources. Returns it, and whether it was archived.
 pub fn remove_key(state: &mut dyn State, id: KeyId) -> Result<(StoredKey, bool), StateError> {
-    let index: KeyIndex = state.required(&id.row_key())?;
-    let stored = indexed_key(state, &index)?;
-    take_out(state, &index)?;
-    state.delete::<KeyIndex>(&id.row_key());
-    Ok((stored, index.is_archived))
+    let location = KeyLocation::required(state, id)?;
+    let stored = location.read(state)?;
+    take_out(state, &location)?;
+    Ok((stored, location.is_archived()))
 }
 
-/// Applies `edit` to a stored key. It must leave alone what the [`KeyIndex`] has.
+/// Applies `edit` to a stored key. It must leave alone its id and its computer.
 pub fn change_key<T>(
     state: &mut dyn State,
     id: KeyId,
     edit: impl FnOnce(&mut StoredKey) -> T,
 ) -> Result<T, StateError> {
-    let index: KeyIndex = state.required(&id.row_key())?;
-    let before = indexed_key(state, &index)?;
+    let location = KeyLocation::required(state, id)?;
+    let before = location.read(state)?;
     let mut stored = before.clone();
     let result = edit(&mut stored);
-    debug_assert_eq!(KeyIndex::of(&stored.key, index.is_archived), index);
+    debug_assert_eq!((stored.key.id, &stored.key.machine), (id, &location.machine));
     if stored != before {
-        take_out(state, &index)?;
-        place(state, stored, index.is_archived)?;
+        take_out(state, &location)?;
+        place(state, stored, location.is_archived())?;
     }
     Ok(result)
 }
@@ -220,18 +284,17 @@ fn place(state: &mut dyn State, stored: StoredKey, is_archived: bool) -> Result<
     Ok(())
 }
 
-fn take_out(state: &mut dyn State, index: &KeyIndex) -> Result<(), StateError> {
+fn take_out(state: &mut dyn State, location: &KeyLocation) -> Result<(), StateError> {
+    let apart = location.apart();
     // What is left of a damaged disk may have a key without its computer.
-    let is_apart = !lookup::is_known(state, &index.machine)?
-        || change(state, &index.machine, |computer| {
-            computer.disputed_keys.remove(&index.id);
-            let is_apart = computer.keys.extract_if(.., |stored| stored.key.id == index.id).count() == 0;
-            computer.keys_apart =
-                computer.keys_apart.saturating_sub(usize::from(is_apart && !index.is_archived));
-            is_apart
+    if lookup::is_known(state, &location.machine)? {
+        change(state, &location.machine, |computer| {
+            computer.disputed_keys.remove(&location.id);
+            computer.keys.retain(|stored| stored.key.id != location.id);
+            let is_counted = apart.is_some() && !location.is_archived();
+            computer.keys_apart = computer.keys_apart.saturating_sub(usize::from(is_counted));
         })?;
-    if is_apart {
-        state.delete::<KeyApart>(&row_key(index));
     }
+    apart.iter().for_each(|row_key| state.delete::<KeyApart>(row_key));
     Ok(())
 }

@@ -36,6 +36,7 @@ use super::{Access, Computer, lookup};
 use crate::callers::{Operation, allows};
 use crate::policy::{self, Domains};
 use crate::state::rows::row;
+use crate::state::terms::{TermKind, machines_with};
 use crate::state::{Rows, RowsExt as _, StateError};
 
 /// Most computers that a search for one name finds.
@@ -60,7 +61,7 @@ impl Access {
     }
 }
 
-/// An index row that finds a computer by a host name that is not simply its id.
+/// A host name by which a computer is found, and which is not simply its id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineName {
     /// The name without a domain, in lower case.
@@ -110,11 +111,17 @@ impl MachineName {
         Self { host: lower(host), is_told, machine: machine.clone() }
     }
 
-    /// The common prefix of the row keys of all computers with this host name.
-    pub fn prefix(host: &str, is_told: bool) -> Vec<u8> {
-        let mut key = lower(host).into_bytes();
-        key.extend([0, u8::from(is_told)]);
-        key
+    /// The computers that have this host name; at most [`CALLED_MAX`].
+    pub fn machines(rows: &dyn Rows, host: &str, is_told: bool) -> Result<Vec<MachineId>, StateError> {
+        machines_with(rows, &Self::term(&lower(host), is_told), CALLED_MAX)
+    }
+
+    fn term(host: &str, is_told: bool) -> Vec<u8> {
+        TermKind::Host.of(&[host.as_bytes(), &[0, u8::from(is_told)]])
+    }
+
+    fn found_by(&self) -> Vec<Vec<u8>> {
+        vec![Self::term(&self.host, self.is_told)]
     }
 }
 
@@ -232,11 +239,9 @@ pub fn find_by_name(rows: &dyn Rows, name: &MachineId) -> Result<Vec<MachineId>,
     }
     if domain.is_empty() || found.is_empty() {
         found.extend(machines_of_host(rows, host)?);
-        let reported: Vec<MachineName> = rows.rows(&MachineName::prefix(host, true), None, CALLED_MAX)?;
-        found.extend(reported.into_iter().map(|row| row.machine));
+        found.extend(MachineName::machines(rows, host, true)?);
         if host.chars().count() == NETBIOS_LETTERS {
-            let longer: Vec<MachineName> = rows.rows(lower(host).as_bytes(), None, CALLED_MAX)?;
-            found.extend(longer.into_iter().map(|row| row.machine));
+            found.extend(machines_with(rows, &TermKind::Host.of(&[lower(host).as_bytes()]), CALLED_MAX)?);
             let longer: Vec<Computer> = rows.rows(host.to_ascii_uppercase().as_bytes(), None, CALLED_MAX)?;
             found.extend(longer.into_iter().map(|machine| machine.id));
         }
@@ -279,8 +284,7 @@ pub fn speaks_for(
 
 /// The computers that `host` may resolve to, in any domain. Names that are only reported do not count.
 pub(crate) fn machines_of_host(rows: &dyn Rows, host: &str) -> Result<Vec<MachineId>, StateError> {
-    let named: Vec<MachineName> = rows.rows(&MachineName::prefix(host, false), None, CALLED_MAX)?;
-    let mut ids: Vec<MachineId> = named.into_iter().map(|row| row.machine).collect();
+    let mut ids = MachineName::machines(rows, host, false)?;
     if let Some(id) = unindexed_id(&host.to_ascii_uppercase())
         && lookup::is_known(rows, &id)?
     {
@@ -338,9 +342,7 @@ pub fn is_same_domain(stated: &Domains, one: &str, other: &str) -> bool {
 }
 
 row!(MachineName, MachineName, |row| {
-    let mut key = Self::prefix(&row.host, row.is_told);
-    key.extend_from_slice(row.machine.as_str().as_bytes());
-    key
-}, of machine);
+    [row.machine.as_str().as_bytes(), &[0, u8::from(row.is_told)], row.host.as_bytes()].concat()
+}, of machine; found by Self::found_by);
 #[cfg(test)]
 mod tests;

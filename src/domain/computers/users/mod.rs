@@ -7,13 +7,12 @@ pub(crate) mod imported;
 mod objects;
 mod rivals;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use strongroom_values::ids::{DeviceId, RequestId, Timestamp, UserName};
 
 use super::Access;
 use super::reported::contact::is_contact_due;
-use crate::computers::UserMachine;
 use crate::computers::past::Users;
 use crate::people::UserNames;
 use crate::ties::assignments::Assignment;
@@ -67,12 +66,6 @@ impl Access {
     /// Every name by which they are found. Those that lists show come last.
     pub fn user_names(&self) -> Vec<UserName> {
         Users::of(self).into_names()
-    }
-
-    /// The rows by which their names find the computer, each under its case-folded name.
-    pub fn indexed_users(&self) -> BTreeMap<String, UserMachine> {
-        let row = |user: UserName| (user.folded(), UserMachine { user, machine: self.machine.clone() });
-        self.user_names().into_iter().map(row).collect()
     }
 
     /// Whether undoing `import` changes anything here.

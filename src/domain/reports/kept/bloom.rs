@@ -1,6 +1,5 @@
 //! A Bloom filter over the names in a segment. A search skips the segments that cannot have what it looks for.
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::entry::TextKind;
@@ -11,13 +10,19 @@ const BITS: usize = 8_192;
 /// The filter sets one bit for each run of three bytes, and three bits for each whole name. Each kind of text uses its
 /// own hash.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct BloomFilter(Bytes);
+pub(super) struct BloomFilter(#[serde(with = "serde_bytes")] Vec<u8>);
 
 impl BloomFilter {
-    pub fn of(places: impl Iterator<Item = usize>) -> Self {
-        let mut bits = vec![0; BITS / 8];
-        places.for_each(|place| bits[place / 8] |= 1 << (place % 8));
-        Self(bits.into())
+    pub fn of(places: Vec<usize>) -> Self {
+        let mut filter = Self(vec![0; BITS / 8]);
+        filter.add(places);
+        filter
+    }
+
+    pub fn add(&mut self, places: Vec<usize>) {
+        for place in places {
+            self.0[place / 8] |= 1 << (place % 8);
+        }
     }
 
     pub fn has_all(&self, places: &[usize]) -> bool {

@@ -62,7 +62,7 @@ use crate::computers::reported::StateAt;
 use crate::reports::{Bundle, Condition};
 use crate::state::{Rows, StateError};
 
-/// Most machines in a segment. A change packs the changed columns of its segment again.
+/// Most machines in a segment. Every few changes, its texts are packed again.
 const SEGMENT_MACHINES_MAX: usize = 128;
 
 /// A census. A clone shares its segments, and is not affected by later changes. The segments are saved one by one, and not
@@ -216,9 +216,21 @@ impl KeptCensus {
     fn replace(&mut self, mut changes: BTreeMap<Vec<u8>, Option<NewEntry>>) {
         while let Some((last, _)) = changes.last_key_value() {
             let place = self.place_of(last);
+            let own = changes
+                .split_off(self.segments.get(place).filter(|_| place > 0).map_or(&[][..], |old| old.first()));
+            self.moved_at = self.moved_at.max(own.values().flatten().filter_map(|new| new.moved_at).max());
+            let has_room =
+                |old: &&mut Arc<Segment>| old.has_room_for(own.len()) && own.values().all(Option::is_some);
+            if let Some(segment) = self.segments.get_mut(place).filter(has_room).map(Arc::make_mut) {
+                for new in own.values().flatten() {
+                    let entry = new.in_combination(self.totals.combination(&new.groups));
+                    self.totals.count(&entry, 1);
+                    segment.patch(&entry, |old| self.totals.count(old, -1));
+                }
+                self.due_at = self.due_at.min(segment.due_at);
+                continue;
+            }
             let old = self.segments.get(place).cloned();
-            let own =
-                changes.split_off(old.as_ref().filter(|_| place > 0).map_or(&[][..], |old| old.first()));
             let opened = old.as_deref().map(Segment::open);
             let mut entries: Vec<Entry<'_>> = opened.iter().flat_map(|opened| opened.entries()).collect();
             for (id, new) in &own {
@@ -227,7 +239,6 @@ impl KeptCensus {
                     self.totals.count(&entries.remove(at), -1);
                 }
                 if let Some(new) = new {
-                    self.moved_at = self.moved_at.max(new.moved_at);
                     let entry = new.in_combination(self.totals.combination(&new.groups));
                     self.totals.count(&entry, 1);
                     entries.insert(found.unwrap_or_else(|at| at), entry);

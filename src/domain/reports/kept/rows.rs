@@ -31,7 +31,7 @@ impl KeptCensus {
             let admitted: Vec<bool> = selection.admitted(place).collect();
             admitted
                 .contains(&true)
-                .then(|| (admitted, [TextKind::Identity, kind].map(|kind| segment.packed(kind).clone())))
+                .then(|| (admitted, [TextKind::Identity, kind].map(|kind| segment.packed(kind))))
         };
         KeptRows { query: query.clone(), parts: selection.segments().filter_map(part).collect() }
     }

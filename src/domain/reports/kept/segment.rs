@@ -1,5 +1,5 @@
 //! A run of machines with neighbouring ids. The columns that every list reads are uncompressed; the texts are
-//! compressed.
+//! compressed. Packing them costs far more than judging a machine, so the last few changes lie beside them as *patches*.
 
 use std::sync::OnceLock;
 
@@ -9,13 +9,17 @@ use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 use strongroom_values::ids::Timestamp;
 
+use super::SEGMENT_MACHINES_MAX;
 use super::bloom::{BloomFilter, substring_bits, whole_name_bits};
 use super::details::SegmentCounts;
 use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, identity_cells, past_marks};
 use super::mark::Mark;
 use crate::reports::census::{LineOrder, name_key};
 
-/// A part of a census.
+/// Most patches of a segment. Each takes as much memory as five packed machines.
+const PATCHES_MAX: usize = 12;
+
+/// A part of a census. After a patch, its least and greatest values and its bits may cover more than its machines have.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Segment {
     /// The row key of the first machine.
@@ -32,10 +36,22 @@ pub struct Segment {
     /// When the first of its machines must be judged again.
     pub(super) due_at: Timestamp,
     pub(super) bloom: BloomFilter,
-    packed: [Packed; TEXT_KINDS],
+    packed: [Bytes; TEXT_KINDS],
+    /// In the order in which they were made.
+    patches: Vec<Patch>,
     /// The models and errors of all its machines that count. Every page of the list shows their sums.
     #[serde(skip)]
     pub(super) detail_counts: OnceLock<SegmentCounts>,
+}
+
+/// The texts of a machine that was judged after its segment was packed.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Patch {
+    place: u8,
+    /// The machine is inserted at that place, instead of replacing the one there.
+    is_new: bool,
+    /// [`Texts`] with one of each kind.
+    texts: Bytes,
 }
 
 /// A segment with all its texts unpacked.
@@ -49,8 +65,10 @@ impl Segment {
     pub(super) fn of(entries: &[Entry<'_>], old: Option<&OpenSegment<'_>>) -> Self {
         let texts: [Texts; TEXT_KINDS] =
             std::array::from_fn(|kind| Texts::of(entries.iter().map(|entry| entry.texts[kind])));
-        let same_in =
-            |kind: usize| old.filter(|old| old.texts[kind].0 == texts[kind].0).map(|old| old.segment);
+        let is_same = |old: &&OpenSegment<'_>, kind: usize| {
+            old.segment.patches.is_empty() && old.texts[kind].0 == texts[kind].0
+        };
+        let same_in = |kind: usize| old.filter(|old| is_same(old, kind)).map(|old| old.segment);
         let [identity, names, users] =
             [TextKind::Identity, TextKind::Names, TextKind::Users].map(|kind| kind as usize);
         let (name_keys, bloom) = match same_in(identity).and(same_in(names)).and(same_in(users)) {
@@ -60,7 +78,7 @@ impl Segment {
                 let keys: Vec<_> = cells.iter().map(|[id, ..]| name_key(id)).collect();
                 (
                     [keys.iter().min(), keys.iter().max()].map(|key| key.cloned().unwrap_or_default()),
-                    bloom_of(&cells, &texts[names], &texts[users]),
+                    BloomFilter::of(bits_of(&cells, texts[names].all(), texts[users].all())),
                 )
             }
         };
@@ -79,8 +97,50 @@ impl Segment {
             packed: std::array::from_fn(|kind| {
                 same_in(kind).map_or_else(|| texts[kind].pack(), |old| old.packed[kind].clone())
             }),
+            patches: Vec::new(),
             detail_counts: OnceLock::new(),
         }
+    }
+
+    /// Whether so many machines can be [patched](Self::patch) in.
+    pub(super) fn has_room_for(&self, machines: usize) -> bool {
+        self.patches.len() + machines <= PATCHES_MAX && self.marks.len() + machines <= SEGMENT_MACHINES_MAX
+    }
+
+    /// Adds or replaces a machine without packing anything. `forget` gets the entry that is replaced, with only its times as text.
+    pub(super) fn patch(&mut self, entry: &Entry<'_>, forget: impl FnOnce(&Entry<'_>)) {
+        let (identities, times) =
+            (self.packed(TextKind::Identity).unpack(), entry.texts[TextKind::Times as usize]);
+        let found =
+            Vec::from_iter(identities.iter()).binary_search_by_key(&entry.id(), |identity| id_in(identity));
+        let (Ok(place) | Err(place)) = found;
+        if found.is_ok() {
+            let (all_times, mut texts) = (self.packed(TextKind::Times).unpack(), [&[][..]; TEXT_KINDS]);
+            let mut all_times = Vec::from_iter(all_times.iter());
+            texts[TextKind::Times as usize] = all_times.remove(place);
+            self.due_at = all_times.into_iter().map(due_at).min().unwrap_or(Timestamp(u64::MAX));
+            let (mark, combination) = (self.marks.remove(place), self.combinations.remove(place));
+            forget(&Entry { mark, combination, reported_at: self.reported_at.remove(place), texts });
+        }
+        inserted(&mut self.marks, place, entry.mark);
+        inserted(&mut self.combinations, place, entry.combination);
+        inserted(&mut self.reported_at, place, entry.reported_at);
+        let texts = Texts::of(entry.texts.into_iter()).0.into_boxed_slice().into();
+        self.patches.push(Patch { place: place as u8, is_new: found.is_err(), texts });
+
+        let [identity, names, users] =
+            [TextKind::Identity, TextKind::Names, TextKind::Users].map(|kind| entry.texts[kind as usize]);
+        let cells = identity_cells(identity);
+        self.bloom.add(bits_of(&[cells], names, users));
+        widen(&mut self.name_keys, name_key(cells[0]));
+        for (ranks, order) in self.ranks.iter_mut().zip(LineOrder::ALL) {
+            widen(ranks, order.rank(entry.mark, entry.reported_at));
+        }
+        if place == 0 {
+            self.first = entry.id().to_vec();
+        }
+        self.any_mark = Mark::union(&[self.any_mark, entry.mark]);
+        (self.due_at, self.detail_counts) = (self.due_at.min(due_at(times)), OnceLock::new());
     }
 
     /// A copy with other times of reports. It shares the texts.
@@ -93,11 +153,19 @@ impl Segment {
     }
 
     pub(super) fn open(&self) -> OpenSegment<'_> {
-        OpenSegment { segment: self, texts: self.packed.each_ref().map(Packed::unpack) }
+        OpenSegment { segment: self, texts: std::array::from_fn(|kind| self.column(kind).unpack()) }
     }
 
-    pub(super) fn packed(&self, kind: TextKind) -> &Packed {
-        &self.packed[kind as usize]
+    pub(super) fn packed(&self, kind: TextKind) -> Packed {
+        self.column(kind as usize)
+    }
+
+    fn column(&self, kind: usize) -> Packed {
+        let patch = |Patch { place, is_new, texts }: &Patch| {
+            let text = texts.slice_ref(texts_in(texts).nth(kind).unwrap_or_default());
+            Patch { place: *place, is_new: *is_new, texts: text }
+        };
+        Packed { base: self.packed[kind].clone(), patches: self.patches.iter().map(patch).collect() }
     }
 
     /// The marks at the end of a past day.
@@ -154,9 +222,12 @@ impl OpenSegment<'_> {
 /// One text for each machine: their number and their lengths, in four bytes each, and then the texts.
 pub(super) struct Texts(Vec<u8>);
 
-/// Compressed [`Texts`]. Cheap to clone.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Packed(Bytes);
+/// Compressed [`Texts`] of one kind. They keep nothing else of their segment in memory.
+pub(super) struct Packed {
+    base: Bytes,
+    /// Each has only the plain text of that kind.
+    patches: Vec<Patch>,
+}
 
 impl Texts {
     fn of<'a>(texts: impl ExactSizeIterator<Item = &'a [u8]> + Clone) -> Self {
@@ -167,33 +238,61 @@ impl Texts {
         Self(bytes)
     }
 
-    fn lengths(&self) -> &[[u8; 4]] {
-        let numbers = self.0.as_chunks().0;
-        &numbers[1..=u32::from_le_bytes(numbers[0]) as usize]
-    }
-
     /// All texts, with nothing between them.
     pub fn all(&self) -> &[u8] {
-        &self.0[4 * (1 + self.lengths().len())..]
+        parts(&self.0).1
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        let mut rest = self.all();
-        self.lengths().iter().map_while(move |length| rest.split_off(..u32::from_le_bytes(*length) as usize))
+        texts_in(&self.0)
     }
 
-    fn pack(&self) -> Packed {
+    fn pack(&self) -> Bytes {
         // A copy, because the compressor's buffer is as large as the texts.
-        Packed(Bytes::copy_from_slice(&block::compress_prepend_size(&self.0)))
+        Bytes::copy_from_slice(&block::compress_prepend_size(&self.0))
     }
+}
+
+/// The lengths and the texts in [`Texts`].
+fn parts(texts: &[u8]) -> (&[[u8; 4]], &[u8]) {
+    let numbers = texts.as_chunks().0;
+    let lengths = &numbers[1..=u32::from_le_bytes(numbers[0]) as usize];
+    (lengths, &texts[4 * (1 + lengths.len())..])
+}
+
+fn texts_in(texts: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let (lengths, mut rest) = parts(texts);
+    lengths.iter().map_while(move |length| rest.split_off(..u32::from_le_bytes(*length) as usize))
 }
 
 impl Packed {
     pub fn unpack(&self) -> Texts {
-        Texts(
-            block::decompress_size_prepended(&self.0)
-                .expect("this program packed it, and a saved census has a checksum"),
-        )
+        let base = block::decompress_size_prepended(&self.base);
+        let base = Texts(base.expect("this program packed it, and a saved census has a checksum"));
+        if self.patches.is_empty() {
+            return base;
+        }
+        let mut texts = Vec::with_capacity(SEGMENT_MACHINES_MAX);
+        texts.extend(base.iter());
+        for Patch { place, is_new, texts: text } in &self.patches {
+            let place = usize::from(*place);
+            if *is_new { texts.insert(place, text) } else { texts[place] = text }
+        }
+        Texts::of(texts.iter().copied())
+    }
+}
+
+/// A vector that doubled would waste half of a column's memory.
+fn inserted<T>(column: &mut Vec<T>, place: usize, value: T) {
+    column.reserve_exact(1);
+    column.insert(place, value);
+}
+
+fn widen<T: Ord>([least, greatest]: &mut [T; 2], value: T) {
+    if value < *least {
+        *least = value;
+    } else if value > *greatest {
+        *greatest = value;
     }
 }
 
@@ -204,20 +303,19 @@ fn ranks_of(marks: &[Mark], reported_at: &[Timestamp]) -> [[u64; 2]; LineOrder::
     })
 }
 
-/// The Bloom filter of a segment. For the search, it has the folded names and users. For filters, it has substrings of
+/// The bits of some machines in a Bloom filter. For the search, it has the folded names and users. For filters, it has substrings of
 /// ids and names, and whole account names, in lower case.
-fn bloom_of(identity: &[[&str; 4]], names: &Texts, users: &Texts) -> BloomFilter {
-    let searched = [(TextKind::Names, names.all()), (TextKind::Users, users.all())].into_iter().flat_map(
-        |(kind, text)| {
+fn bits_of(identity: &[[&str; 4]], names: &[u8], users: &[u8]) -> Vec<usize> {
+    let searched =
+        [(TextKind::Names, names), (TextKind::Users, users)].into_iter().flat_map(|(kind, text)| {
             let names = text.split(|byte| *byte == b' ').filter(|name| !name.is_empty());
             names.flat_map(move |name| substring_bits(kind, name).chain(whole_name_bits(kind, name)))
-        },
-    );
+        });
     let labels: String =
         identity.iter().flat_map(|[id, name, ..]| [id, name].map(|text| text.to_lowercase())).collect();
     let accounts =
         identity.iter().flat_map(|[.., users]| users.lines()).filter_map(|user| user.split_once('\\'));
     let accounts =
         accounts.flat_map(|(_, name)| whole_name_bits(TextKind::Identity, name.to_lowercase().as_bytes()));
-    BloomFilter::of(searched.chain(substring_bits(TextKind::Identity, labels.as_bytes())).chain(accounts))
+    searched.chain(substring_bits(TextKind::Identity, labels.as_bytes())).chain(accounts).collect()
 }

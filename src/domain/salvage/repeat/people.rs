@@ -1,14 +1,14 @@
 //! Salvages revocations of people and nodes. Each spares access that was granted after it.
 
 use strongroom_values::ids::{
-    ClusterId, DeviceId, Identity, NodeId, RequestId, Timestamp, UserName, person_of,
+    ClusterId, DeviceId, Identity, MachineId, NodeId, RequestId, Timestamp, UserName, person_of,
 };
 
 use crate::approvals::endings;
 use crate::callers::invitee::is_meant;
 use crate::callers::scope::Scope;
 use crate::cluster;
-use crate::computers::{Computer, UserMachine};
+use crate::computers::{self, Computer};
 use crate::context::{ApplyError, Context};
 use crate::corrections::erase;
 use crate::directory::accounts;
@@ -178,8 +178,8 @@ pub(super) fn forget(context: &mut Context<'_>, name: &UserName, at: Timestamp) 
     let names = names_of(context, name)?;
     // The officer who completes the erasure finds any further computers.
     let (rows, mut machines) = (machines_of(context, &names, REFILED_PER_ENTRY_MAX)?, Vec::new());
-    for row in &rows {
-        let machine: Computer = context.state.required(&row.machine.row_key())?;
+    for id in &rows {
+        let machine: Computer = context.state.required(&id.row_key())?;
         let access = &machine.access;
         if access.current().all(|assignment| !assignment.is_called(&names) || assignment.first <= at) {
             machines.push(machine.id);
@@ -215,10 +215,10 @@ pub(super) fn machines_of(
     context: &Context<'_>,
     names: &[UserName],
     max: usize,
-) -> Result<Vec<UserMachine>, StateError> {
+) -> Result<Vec<MachineId>, StateError> {
     let mut rows = Vec::new();
     for name in names {
-        rows.extend(context.state.rows(&UserMachine::prefix(name), None, max - rows.len())?);
+        rows.extend(computers::of_user(context.state, name, max - rows.len())?);
     }
     Ok(rows)
 }

@@ -29,6 +29,7 @@ use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, ChangeReader};
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::{TestReplica, all_keys, escrow, identity, node};
 use strongroom_domain::ties::account::Account;
+use strongroom_domain::ties::assignments::Assignment;
 use strongroom_domain::{computers, policy};
 use strongroom_values::certificates::ComputerCertificate;
 use strongroom_values::deposit::RowNotes;
@@ -519,6 +520,23 @@ impl Cluster {
             Some((number, tied.map(|(user, _)| *user).collect()))
         };
         keys.filter_map(recipients).collect()
+    }
+
+    /// The assignments of the computer of `key`, one a line, with times as days ago.
+    pub fn describe_users(&self, key: u128) -> String {
+        let access = computers::access(self.state(), &self.key(key).unwrap().machine).unwrap().unwrap();
+        let ago = |at: Timestamp| self.now.0.saturating_sub(at.0) / DAY_MS;
+        let line = |own: &Assignment| {
+            let ties =
+                Vec::from_iter(own.ties.iter().map(|tie| (tie.key.0.as_u128(), tie.end.map(|end| end.1))));
+            let (source, object) = (own.source.kind(), own.source.object().map(|id| id.as_u128()));
+            let (times, end) = ([own.first, own.last].map(ago), own.end.map(|(at, cause)| (ago(at), cause)));
+            format!(
+                "{} by {source} {object:?} {times:?}: {ties:?}, rests: {}, {end:?}\n",
+                own.user, own.is_resting
+            )
+        };
+        access.assignments.iter().map(line).collect()
     }
 
     pub fn why(&self, user: Person, key: u128) -> Reason {

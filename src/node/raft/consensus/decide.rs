@@ -50,6 +50,7 @@ pub(super) fn decide_by(
         let answer =
             catch_unwind(AssertUnwindSafe(|| rules(command.borrow(), &mut state, position, &sealer)));
         let answer = answer.unwrap_or_else(|_| Err(StateError(CRASHED.into())));
+        let answer = state.inner().check().and(answer);
         let bytes = state.inner().changed_bytes();
         match answer {
             Ok(answer) if bytes <= DECISION_MAX_BYTES => answers.push(answer),
@@ -66,7 +67,7 @@ pub(super) fn decide_by(
         }
     }
     drop(state);
-    Ok((transaction.into_decision(), answers))
+    Ok((transaction.into_decision()?, answers))
 }
 
 fn too_large(bytes: usize) -> Answer {

@@ -34,7 +34,9 @@ impl Consensus {
     /// See [`StateStore::take_changes`](strongroom_store::state_store::StateStore::take_changes).
     pub(crate) fn take_changes(&self) -> Result<(ChangedRows, View), NodeError> {
         let (changed, view) = self.storage().state_store.take_changes()?;
-        Ok((changed.listed().map(ChangedRows::of).unwrap_or_default(), view))
+        // If they cannot be told, all rows count as changed.
+        let listed = changed.listed().and_then(|rows| ChangedRows::of_stored(rows, &view).ok());
+        Ok((listed.unwrap_or_default(), view))
     }
 
     /// Runs a short read of this replica, such as a few rows or the keyring: on the current thread while the

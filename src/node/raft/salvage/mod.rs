@@ -172,8 +172,10 @@ impl Salvager {
     async fn return_state(&self, state: &Replaced) -> Result<u64, NodeError> {
         let (state, scratch) = (state.clone(), self.consensus.directory().path().to_owned());
         let (old, keyring, is_partial) = on_own_thread(move || {
+            let (stored, unindexed) = state.view()?;
             // An earlier release may have set it aside.
-            let (view, mut damage) = loaded_in_part(&state.view()?, &scratch)?;
+            let (view, damage) = loaded_in_part(&stored, &scratch)?;
+            let mut damage = damage.or(unindexed);
             // The keys of a state are readable even without the conversion.
             let rows = readable(&view).unwrap_or_else(|error| {
                 damage.get_or_insert(error);

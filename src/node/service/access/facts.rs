@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::callers::reason::{EndCause, Reason};
 use strongroom_domain::computers::devices::enrolled::devices_of;
-use strongroom_domain::computers::{self, Access, Computer, UserMachine, keys_of, recent_keys_of};
+use strongroom_domain::computers::{self, Access, Computer, keys_of, recent_keys_of};
 use strongroom_domain::corrections::erase::{self, purge_asked_by};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyRecord, StoredKey};
@@ -165,8 +165,7 @@ pub(super) fn person(rows: &dyn Rows, name: &UserName) -> Result<PersonFacts, St
     let (person, names) = (Person::named(rows, name)?, UserNames::in_force(rows, name)?);
     let mut machines = BTreeSet::new();
     for name in names.iter() {
-        let found: Vec<UserMachine> = rows.rows(&UserMachine::prefix(name), None, LISTED_MAX + 1)?;
-        machines.extend(found.into_iter().map(|row| row.machine));
+        machines.extend(computers::of_user(rows, name, LISTED_MAX + 1)?);
     }
     let mut assignments = Vec::new();
     for id in machines.iter().take(LISTED_MAX) {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_domain::callers::Operation;
 use strongroom_domain::callers::reason::{EndCause, Reason};
 use strongroom_domain::computers::names::find_by_name;
-use strongroom_domain::computers::{self, Access, UserMachine, keys_of};
+use strongroom_domain::computers::{self, Access, keys_of};
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
@@ -181,7 +181,7 @@ pub(super) fn open(
     // A list cannot say which of two computers with one name has the keys that came with the name alone.
     let has_namesake = !proposed.is_empty() && find_by_name(rows, &computer.machine)?.len() > 1;
     let proposal = |(own, account): &(&Assignment, Account)| {
-        let computers = rows.rows::<UserMachine>(&UserMachine::prefix(&own.user), None, MANY_COMPUTERS)?;
+        let computers = computers::of_user(rows, &own.user, MANY_COMPUTERS)?;
         let sign_ins = || computer.assignments.iter().filter(|other| other.source.is_device());
         let signed_in_at = sign_ins().filter(|other| account.is(other)).map(|other| other.last).max();
         let has_newcomer = sign_ins().any(|other| other.end.is_none() && Some(other.last) > signed_in_at);

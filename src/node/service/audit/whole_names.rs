@@ -1,8 +1,8 @@
 //! Decides which texts of a filter by parts are whole names. `PC-1` means that computer, and not also `PC-10`.
 
 use strongroom_domain::audit;
+use strongroom_domain::computers;
 use strongroom_domain::computers::names::find_by_name;
-use strongroom_domain::computers::{self, UserMachine};
 use strongroom_domain::people::Person;
 use strongroom_domain::people::invitations::ProfileRecord;
 use strongroom_domain::state::{Rows, RowsExt as _, StateError};
@@ -53,9 +53,7 @@ fn is_user(rows: &dyn Rows, text: &str) -> Result<bool, StateError> {
     let in_domains =
         computers::user_domains(rows, DOMAINS_MAX)?.into_iter().map(|domain| format!(r"{domain}\{text}"));
     for user in in_domains.chain([text.to_owned()]).filter_map(|name| name.parse::<UserName>().ok()) {
-        if Person::named(rows, &user)?.is_some()
-            || !rows.rows::<UserMachine>(&UserMachine::prefix(&user), None, 1)?.is_empty()
-        {
+        if Person::named(rows, &user)?.is_some() || !computers::of_user(rows, &user, 1)?.is_empty() {
             return Ok(true);
         }
     }

@@ -59,7 +59,7 @@ fn a_name_on_many_machines_is_released_in_steps() {
     let mut fleet = Fleet::new();
     (0..300).for_each(|number| fleet.import_users(&format!("PC-{number}"), &[ADA]));
     assert_eq!([fleet.release(ADA, false), fleet.release(ADA, false)], [Reply::Unfinished, Reply::Done]);
-    assert_eq!(fleet.replica.state.count(state::Table::UserMachine), 0);
+    assert_eq!(fleet.replica.state.count_terms(state::terms::TermKind::User), 0);
     assert!(matches!(fleet.release(ADA, false), Reply::Refused(_)));
 }
 

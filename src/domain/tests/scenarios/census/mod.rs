@@ -34,7 +34,7 @@ pub(super) struct Follower {
 
 impl Follower {
     fn note(&mut self, state: &Memory) {
-        let listed = ChangedRows::of(state.differences(&self.seen).map(|(table, key)| (table as u8, key)));
+        let listed = ChangedRows::of(state.differences(&self.seen));
         self.keeper.note(&if self.is_listed { listed } else { ChangedRows::default() });
         self.seen.clone_from(state);
         self.is_listed = true;

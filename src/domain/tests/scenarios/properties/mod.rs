@@ -12,7 +12,7 @@ use strongroom_domain::audit::{self, Heads};
 use strongroom_domain::callers::{self, Operation};
 use strongroom_domain::compliance::upload::UploadOutcome;
 use strongroom_domain::computers::reported::Merged;
-use strongroom_domain::computers::{self, Computer, UserMachine, all_keys_of, key_of};
+use strongroom_domain::computers::{self, Computer, all_keys_of, key_of};
 use strongroom_domain::context::requests::{RequestRow, RequestSlot};
 use strongroom_domain::dispatch::{Action, Command, Reply};
 use strongroom_domain::escrow::{Escrow, Escrowed};
@@ -20,12 +20,13 @@ use strongroom_domain::import_log::ImportOutcome;
 use strongroom_domain::imports::key_rows::EscrowAnswer;
 use strongroom_domain::keys::sealer::NoSealer;
 use strongroom_domain::keys::sources::SecretRecord;
-use strongroom_domain::keys::{KeyHistory, KeyIndex, KeyRecord};
+use strongroom_domain::keys::{KeyHistory, KeyRecord};
 use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::salvage::keys::SalvageOutcome;
 use strongroom_domain::search::{self, find};
 use strongroom_domain::state::Table;
 use strongroom_domain::state::memory::Memory;
+use strongroom_domain::state::terms::TermKind;
 use strongroom_domain::testing::all_keys;
 use strongroom_domain::trail::{AuditEvent, AuditRecord, follow};
 use strongroom_domain::{cluster, policy};
@@ -257,7 +258,7 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
             if let Reply::Salvaged(outcomes) = &reply {
                 new += outcomes.iter().filter(|outcome| **outcome == SalvageOutcome::Kept).count();
             }
-            prop_assert_eq!(state.count(Table::Key), before.count(Table::Key) + new);
+            prop_assert_eq!(state.count_terms(TermKind::Key), before.count_terms(TermKind::Key) + new);
             match (&command.action, reply) {
                 (Action::Escrow(_) | Action::EscrowPending(_), Reply::OldDataKey { .. }) => {
                     prop_assert_eq!(state.count(Table::Request), before.count(Table::Request));
@@ -349,16 +350,16 @@ prop_assert!(key.machine == escrow.machine || escrowed.already_escrowed);
         let machines: Vec<Computer> = state.all().unwrap();
         let mut keys = Vec::from_iter(machines.iter().flat_map(|machine| all_keys_of(&state, &machine.id).unwrap()));
         keys.sort_by_key(|stored| stored.key.id);
-        let indexed = Vec::from_iter(keys.iter().map(|stored| KeyIndex::of(&stored.key, false)));
-        prop_assert_eq!(state.all::<KeyIndex>().unwrap(), indexed);
+        prop_assert_eq!(computers::keys_after(&state, None, usize::MAX).unwrap(), Vec::from_iter(keys.into_iter().map(|own| own.key)));
         let apart: usize = machines.iter().map(|machine| machine.keys_apart).sum();
         prop_assert_eq!(state.count(Table::KeyApart), apart);
 
         let users: usize = machines.iter().map(|machine| machine.access.users().len()).sum();
-        prop_assert_eq!(state.count(Table::UserMachine), users);
-        for row in state.all::<UserMachine>().unwrap() {
-            let machine = computers::machine(&state, &row.machine).unwrap().unwrap();
-            prop_assert!(machine.access.users().contains(&row.user));
+        prop_assert_eq!(state.count_terms(TermKind::User), users);
+        for machine in &machines {
+            for user in machine.access.users() {
+                prop_assert!(computers::of_user(&state, &user, usize::MAX).unwrap().contains(&machine.id));
+            }
         }
 
         let requests: Vec<RequestRow> = state.all().unwrap();

@@ -232,8 +232,10 @@ impl Company {
                 let Some(excuse) = self.evidence.excuse(key, person) else {
                     let (story, why) = (self.story.join("\n"), self.cluster.why(person, number));
                     panic!(
-                        "{story}\nday {}: key {number} is {:?}'s, but {person:?} {why}",
-                        self.day, key.owner
+                        "{story}\nday {}: key {number} is {:?}'s, but {person:?} {why}\n{}",
+                        self.day,
+                        key.owner,
+                        self.cluster.describe_users(number)
                     );
                 };
                 *tally.unknowable.entry(excuse).or_default() += 1;

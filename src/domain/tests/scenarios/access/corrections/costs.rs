@@ -11,7 +11,6 @@ use strongroom_domain::computers::{self, add_key, change_key, remove_key};
 use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::keys::KEYS_PER_MACHINE_MAX;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::state::Table;
 use strongroom_domain::state::memory::rows_read;
 use strongroom_domain::testing::{all_keys, archived_keys};
 
@@ -134,7 +133,10 @@ fn an_entry_that_fills_a_machine_loses_no_key_and_closes_those_that_it_archives(
         add_key(&mut fleet.replica.state, KeyRecord { fingerprint, ..key }.into(), false).unwrap();
     }
     fleet.entry(IMPORT, history(full - 3..full + 3, 1));
-    let (all, archived) = (fleet.replica.state.count(Table::Key), archived_keys(&fleet.replica.state));
+    let (all, archived) = (
+        fleet.replica.state.count_terms(strongroom_domain::state::terms::TermKind::Key),
+        archived_keys(&fleet.replica.state),
+    );
     assert_eq!((all, archived.len()), (KEYS_PER_MACHINE_MAX + 3, KEYS_PER_MACHINE_MAX / 4));
     assert!(archived.contains(&key_id(0)));
     assert_eq!(fleet.keys_for(BEN, [0, full + 2]), [full + 2]);

@@ -188,7 +188,7 @@ fn a_purge_leaves_nothing_of_a_machine_and_only_its_device_brings_a_key_back() {
     assert_eq!(missing(&fleet.replica.state, key.id, &key.fingerprint, None).unwrap(), None);
     fleet.run(&officer("olga"), Action::Salvage(vec![salvaged(&old_disk, key).unwrap()]));
     assert!(matches!(fleet.file(&[line("PC-1", 1, None)]).1[0], EscrowAnswer::Refused(Refusal::NotFound(_))));
-    assert_eq!([Table::Key, Table::Computer].map(|table| fleet.replica.state.count(table)), [0, 0]);
+    assert_eq!([Table::KeyApart, Table::Computer].map(|table| fleet.replica.state.count(table)), [0, 0]);
     fleet.escrow(&named("PC-1"), 1, None);
     assert_eq!(fleet.keys(), ["PC-1 1=1 active"]);
 }

@@ -35,7 +35,7 @@ fn a_person_appears_once_and_is_found_and_ended_under_every_name() {
     );
     fleet.change(PC, MachineChange::RemoveUser(user(names[1])));
     assert_eq!(names.map(|name| fleet.gets(name).len()), [0; 3]);
-    assert_eq!(fleet.replica.state.count(state::Table::UserMachine), 0);
+    assert_eq!(fleet.replica.state.count_terms(state::terms::TermKind::User), 0);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use strongroom_domain::callers::source::Credential;
 use strongroom_domain::compliance::upload;
 use strongroom_domain::dispatch::{Action, Reply};
 use strongroom_domain::escrow::Escrow;
-use strongroom_domain::keys::KeyIndex;
+use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::state::{Row as _, StateExt as _};
 use strongroom_domain::{computers, testing};
 use strongroom_rows::TablesMut as _;
@@ -45,7 +45,7 @@ async fn commit_rows(writer: &LogWriter, change: impl Fn(&mut Transaction)) {
         };
         let mut transaction = Transaction::over(view);
         change(&mut transaction);
-        Ok(Draft::Decided(transaction.into_decision(), ()))
+        Ok(Draft::Decided(transaction.into_decision().unwrap(), ()))
     };
     writer.replica.sequencer().commit(writer.replica.raft(), draft).await.unwrap();
 }
@@ -106,17 +106,18 @@ async fn a_command_that_cannot_read_a_row_fails_alone_and_the_leader_goes_on() {
     let fixture = Fixture::new(3);
     let [first, second, third] = fixture.three().await;
     let writer = writer_of_leader(&first.node).await;
-    let unreadable = testing::escrow(2).key_id.row_key();
-    commit_rows(writer, |rows| rows.set(KeyIndex::TABLE as u8, &unreadable, &|value| value.push(0xff))).await;
+    let unreadable = testing::escrow(2).fingerprint.0;
+    commit_rows(writer, |rows| rows.set(SecretRecord::TABLE as u8, &unreadable, &|value| value.push(0xff)))
+        .await;
 
     let batch = [1, 2, 3].map(|number| escrow(&first.node, testing::escrow(number)));
     let outcomes = writer.write(batch.into(), None).await;
     assert!(is_new(&outcomes[0]) && is_new(&outcomes[2]), "{outcomes:?}");
     assert!(
-        matches!(&outcomes[1], Err(WriteError::Undecidable(why)) if why.contains("table Key")),
+        matches!(&outcomes[1], Err(WriteError::Undecidable(why)) if why.contains("table Secret")),
         "{outcomes:?}"
     );
-    commit_rows(writer, |rows| rows.delete::<KeyIndex>(&unreadable)).await;
+    commit_rows(writer, |rows| rows.delete::<SecretRecord>(&unreadable)).await;
     for running in [first, second, third] {
         running.stop().await;
     }
