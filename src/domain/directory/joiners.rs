@@ -23,8 +23,11 @@ pub(super) fn free_former_names(
 ) -> Result<bool, ApplyError> {
     let Some(sid) = account.sid() else { return Ok(true) };
     // If the SID is already known, the row may be correcting a wrong link. Only an officer can then tell who owns the
-    // computers that are assigned under the name.
-    if !account.status.has_ended() && Person::named(context.state, sid)?.is_some() {
+    // computers that are assigned under the name. But an account that is enabled again must not get the ties made meanwhile.
+    if !account.status.has_ended()
+        && let Some(known) = Person::named(context.state, sid)?
+        && Disabled::of(context.state, &known)?.is_none()
+    {
         return Ok(true);
     }
     for name in &account.names {

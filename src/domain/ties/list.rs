@@ -198,7 +198,9 @@ impl Assignments {
     /// Only the ties to the keys of `row` come back, because the earlier row may have given another key away.
     pub(super) fn take_back_end(&mut self, account: &Account, row: &ImportedRow<'_>) {
         for own in self.iter_mut().filter(|own| own.ended_by == Some(row.import) && account.is(own)) {
-            if own.source.is_import() && matches!(own.end, Some((_, EndCause::NewerImport))) {
+            // The row of another object says nothing about this one.
+            let is_meant = own.source.is_object(row.object) || own.source.is_object(None);
+            if is_meant && matches!(own.end, Some((_, EndCause::NewerImport))) {
                 (own.end, own.ended_by) = (None, None);
                 own.ties.retain(|tie| tie.end.is_some() || row.keys.iter().any(|(key, _)| *key == tie.key));
             }

@@ -140,11 +140,16 @@ impl Assignments {
                             || other.tied_since().is_none()
                             || other.live_ties().any(has_key)));
                 if account.is(other) && is_confirmed {
-                    // An officer may have meant another computer with the name, so a sign-in wakes only the ties that it shows.
-                    if other.is_resting && other.source.is_officer() && !keys.is_empty() {
-                        other.ties.retain(has_key);
-                    }
-                    for tie in other.ties.iter_mut().filter(|tie| sign_in.absent_keys.contains(&tie.key)) {
+                    // A sign-in wakes only the ties that it shows, and those from which a rotation has made them. Other keys may
+                    // be of a disk that the newcomer has had, or of another computer with the name.
+                    let shown =
+                        Vec::from_iter(other.live_ties().filter(|tie| has_key(tie)).map(|tie| tie.since));
+                    let is_unshown = |tie: &Tie| {
+                        let is_shown =
+                            has_key(tie) || (shown.contains(&tie.since) && !other.source.is_officer());
+                        sign_in.absent_keys.contains(&tie.key) || !(keys.is_empty() || is_shown)
+                    };
+                    for tie in other.ties.iter_mut().filter(|tie| is_unshown(tie)) {
                         tie.end = tie.end.or(other.is_resting.then_some((now, EndCause::NewVolume)));
                     }
                     // A report may be sent again, and is then no news.
@@ -298,7 +303,7 @@ impl Assignments {
             Some((_, EndCause::NewerImport)) if row.overrules => false,
             // An old file may name the object's former user without the key that they had.
             Some((_, EndCause::NewerImport)) if row.object.is_some() && old.source.is_object(row.object) => {
-                !theirs().any(is_current)
+                !theirs().any(|own| is_current(own) && own.source.is_object(row.object))
             }
             Some((_, EndCause::NewerImport | EndCause::NewVolume | EndCause::Retired | EndCause::Lost)) => {
                 row.keys.iter().any(|(key, _)| old.tie(*key).is_some())

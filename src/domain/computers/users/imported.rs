@@ -88,7 +88,7 @@ impl Access {
             keys: &Vec::from_iter(keys.iter().map(|key| (key.id, key.made_at))),
             is_spoken_for: row.only_proposes
                 || self.is_assigned_to_others(&keys, &accounts)
-                || self.has_agent_for(rows, &keys)?,
+                || self.has_agent_for(rows, row, &keys)?,
             overrules: row.overrules,
         };
         self.assignments.import(&stated, now);
@@ -167,21 +167,29 @@ impl Access {
     }
 
     /// Whether an agent has reported users of the computer. Even a key that it has not sent may be of its disk, because a restore
-    /// may have lost the rotation. While ties are suspended, it is enough that an agent has one of `keys`, because its sign-ins may
-    /// be lost too.
-    fn has_agent_for(&self, rows: &dyn Rows, keys: &[&DriveKey]) -> Result<bool, StateError> {
+    /// may have lost the rotation. It is enough that there is an agent where its word may be missing.
+    fn has_agent_for(
+        &self,
+        rows: &dyn Rows,
+        row: &SourceRow<'_>,
+        keys: &[&DriveKey],
+    ) -> Result<bool, StateError> {
         if self.assignments.iter().any(|own| own.source.is_device() && !self.is_rejected(own.source.device()))
         {
             return Ok(true);
         }
-        let has_agent = self.reporter.is_some() || !self.devices.is_empty();
-        if !has_agent || Suspension::since(rows)?.is_none() {
+        if self.reporter.is_none() && self.devices.iter().all(|device| self.is_rejected(Some(device.id))) {
             return Ok(false);
         }
+        // A removed user's sign-ins are ignored. A restore may have lost sign-ins.
+        let may_lack_sign_ins = self.assignments.iter().any(|own| own.ended_by_officer().is_some())
+            || Suspension::since(rows)?.is_some();
         for key in keys {
-            if self.is_on_system_volume(key.id)
-                || computers::key(rows, key.id)?.is_none_or(|key| !self.rests_on_imports(&key))
-            {
+            let is_agents = self.is_on_system_volume(key.id)
+                || computers::key(rows, key.id)?.is_none_or(|key| !self.rests_on_imports(&key));
+            // A row without a date or an object may be of a key from before the agent's, however late it comes.
+            let may_be_older = row.object.is_none() && key.made_at.is_none();
+            if (is_agents && may_lack_sign_ins) || (!is_agents && may_be_older) {
                 return Ok(true);
             }
         }

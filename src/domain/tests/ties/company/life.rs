@@ -378,7 +378,7 @@ impl Company {
         let (Some(agent), Some(user), disk) = (&computer.agent, user, computer.disk) else { return };
         self.cluster.report(agent, Some(user));
         self.evidence.witness(disk);
-        self.evidence.refute(|other, person| other == disk && person != user);
+        self.evidence.refute_by_sign_in(|other, person| other == disk && person != user);
         if guest.is_none() {
             self.evidence.confirm(disk, user);
         }
@@ -526,6 +526,14 @@ impl Company {
             "resume" => {
                 self.cluster.resume_ties();
                 (self.evidence, self.restored_at) = (evidence.resumed(), Timestamp(0));
+                let has_one_name = self.computers[0].name == self.computers[1].name;
+                for computer in
+                    self.computers.iter().filter(|own| has_one_name && self.cluster.key(own.key()).is_none())
+                {
+                    let kept = computer.keys.iter().rfind(|(key, _)| self.cluster.key(*key).is_some());
+                    kept.into_iter()
+                        .for_each(|(key, _)| self.evidence.cut_off(computer.disk, self.keys[key].made_at));
+                }
             }
             _ => self.evidence = evidence.suspended(),
         }

@@ -35,6 +35,9 @@ pub struct Evidence {
     plausible: BTreeMap<(Disk, Person), Unknowable>,
     /// The claims that a restore has suspended.
     suspended: BTreeSet<(Disk, Person)>,
+    /// Resumed claims to the keys up to a time, which no sign-in contradicts: a restore has lost the rotation that leads from those
+    /// keys to the one in use, and two computers have the name.
+    cut_off: BTreeMap<(Disk, Person), Timestamp>,
     /// The people whom a message has contradicted.
     refuted: BTreeSet<(Disk, Person)>,
     /// The disks for which an agent or an officer has named a user, so that the source is not the only one.
@@ -46,7 +49,10 @@ pub struct Evidence {
 impl Evidence {
     pub fn excuse(&self, key: &Key, person: Person) -> Option<Unknowable> {
         let excuse = self.plausible.get(&(key.disk, person)).copied();
-        excuse.filter(|excuse| *excuse != Unknowable::UnreportedHandOver || key.owners.contains(&person))
+        let excuse =
+            excuse.filter(|excuse| *excuse != Unknowable::UnreportedHandOver || key.owners.contains(&person));
+        let is_cut_off = self.cut_off.get(&(key.disk, person)).is_some_and(|until| key.made_at <= *until);
+        excuse.or(is_cut_off.then_some(Unknowable::ResumedByOfficer))
     }
 
     /// An agent or an officer names the `owner` of `disk`, or a source does so for the first time.
@@ -59,8 +65,20 @@ impl Evidence {
         self.witnessed.insert(disk);
     }
 
+    /// Nothing leads from the keys of `disk` up to the time `until` to its later ones.
+    pub fn cut_off(&mut self, disk: Disk, until: Timestamp) {
+        self.cut_off
+            .extend(self.plausible.keys().filter(|(own, _)| *own == disk).map(|claim| (*claim, until)));
+    }
+
     /// A message contradicts the claims that `is_selected`.
     pub fn refute(&mut self, is_selected: impl Fn(Disk, Person) -> bool) {
+        self.cut_off.retain(|(disk, person), _| !is_selected(*disk, *person));
+        self.refute_by_sign_in(is_selected);
+    }
+
+    /// The same for a sign-in, which names only the keys in use.
+    pub fn refute_by_sign_in(&mut self, is_selected: impl Fn(Disk, Person) -> bool) {
         let refuted = self.plausible.extract_if(.., |(disk, person), _| is_selected(*disk, *person));
         self.refuted.extend(refuted.map(|(claim, _)| claim));
         self.suspended.retain(|(disk, person)| !is_selected(*disk, *person));
