@@ -185,7 +185,7 @@ fn a_retired_or_pending_key_stays_so_when_it_is_revealed() {
 fn a_replica_that_lost_a_row_stops_instead_of_answering() {
     let mut replica = TestReplica::new();
     // With its package, the key has a row of its own.
-    let with_package = Escrow { sealed_package: Some(escrow(1).sealed), ..escrow(1) };
+    let with_package = crate::escrow::Escrow { sealed_package: Some(escrow(1).sealed), ..escrow(1) };
     replica.apply(Role::Importer, Action::Escrow(with_package.clone()));
     replica.state.delete::<Computer>(&machine().row_key());
     let before = replica.state.clone();

@@ -5,8 +5,8 @@
 use std::path::Path;
 
 use strongroom_domain::computers::{self, key_of};
+use strongroom_domain::state::RowsExt as _;
 use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_domain::{audit, trail};
 use strongroom_replication::storage::StorageOptions;
 use strongroom_replication::types::Member;

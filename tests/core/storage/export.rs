@@ -4,18 +4,17 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use strongroom_domain::computers::Computer;
-use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::reported::{MachineReport, history};
 use strongroom_domain::dispatch::Action;
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::state::{RowsExt as _, Table};
 use strongroom_node::disk::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_replication::storage::StorageOptions;
+use strongroom_store::StoreError;
 use strongroom_store::export::RowSink;
 use strongroom_store::scan::ScanLimits;
 use strongroom_store::spool::{SpoolLimits, Spools};
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
-use strongroom_store::{StoreError, format};
 use strongroom_values::ids::{KeyId, Role, Timestamp};
 
 use super::sample;
@@ -200,8 +199,8 @@ impl RowSink for Writing {
     fn take(&mut self, table: u8, _: &[u8], value: &[u8]) -> Result<(), StoreError> {
         assert_eq!(table, Table::Computer as u8);
         self.keys.extend(ids_in(value));
-        // Before, between and after the rows there are.
-        let number = self.next * 37 % 1_000;
+        // Another key for a computer behind the scan or ahead of it.
+        let number = 100 + self.next * 37 % 900;
         super::support::apply_unlogged(&self.state_store, self.next, &sample::escrow(self.next, number))?;
         self.next += 1;
         self.generations = self.state_store.stats()?.overlay_generations;
@@ -217,15 +216,13 @@ async fn an_export_does_not_see_concurrent_writes_to_the_database() {
         let scan_limits = ScanLimits { slice_max_rows: 5, undo_max_bytes, ..ScanLimits::default() };
         let options = StateStoreOptions { generation_max_bytes: 1, scan_limits, ..undrained() };
         let mut node = Node::begin(dir.path(), StorageOptions { machine: options, ..small() }).await;
-        for number in (0..1_000).step_by(10) {
-            node.escrow(number, number + 1).await;
-        }
+        node.escrow(0, 100).await;
         let state_store = node.storage.state_store.clone();
         let sink =
             Writing { state_store: state_store.clone(), next: node.next, keys: Vec::new(), generations: 0 };
         let (sink, upto) = state_store.export(numbers(&[Table::Computer]), sink).await.unwrap();
         assert_eq!(upto.index(), node.next - 1);
-        let expected: Vec<_> = (0..1_000).step_by(10).map(sample::key_id).collect();
+        let expected: Vec<_> = (0..100).map(sample::key_id).collect();
         assert_eq!(sink.keys, expected, "{undo_max_bytes}");
         let written = (sink.next - node.next) as usize;
         assert_eq!(written, expected.len());

@@ -1,11 +1,17 @@
 //! Property tests with random sequences of operations on the store.
 
 use proptest::prelude::*;
-use strongroom_domain::computers::Computer;
+use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::dispatch::Command;
 use strongroom_domain::state::memory::Memory;
-use strongroom_domain::state::{self, RowsExt as _};
+use strongroom_domain::state::numbers::name_of;
+use strongroom_domain::state::{self, RowsExt as _, State as _, StateExt as _};
 use strongroom_replication::storage::StorageOptions;
+use strongroom_rows::Tables;
+use strongroom_store::format::Payload;
+use strongroom_store::transaction::Transaction;
+use strongroom_store::view::View;
+use strongroom_values::ids::LogPosition;
 
 use super::sample;
 use super::support::{Node, assert_same, crash_copy, small, undrained};
@@ -123,6 +129,43 @@ fn pages_are_those_of_memory(node: &Node, expected: &Memory) {
         let page = |rows: &dyn state::Rows| rows.rows::<Computer>(b"PC-00", Some(after), 9).unwrap();
         assert_eq!(page(&view), page(expected));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_loses_its_number_with_its_last_row_and_the_number_is_not_given_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::begin(dir.path(), small()).await;
+    node.escrow(0, 2).await;
+    let store = &node.storage.state_store;
+    store.drain().await.unwrap();
+    let (name, view) = (b"PC-0001", store.view().unwrap());
+    let numbers =
+        |rows: &dyn Tables| [1, 2, 3].map(|last| name_of(rows, &[0, 0, 0, last]).unwrap().is_some());
+    let computer: Computer = view.required(name).unwrap();
+
+    let mut rows = Transaction::over(view.clone());
+    for (table, key, _) in node.expected.encoded().filter(|(_, key, _)| key.starts_with(name)) {
+        assert_eq!(numbers(&rows), [true, true, false]);
+        rows.remove(table, key);
+    }
+    assert_eq!(
+        (numbers(&rows), computers::key(&rows, sample::key_id(1)).unwrap()),
+        ([true, false, false], None)
+    );
+    rows.put(&computer);
+    let entry = (LogPosition { term: 1, index: node.next }, Payload::Decision(rows.into_decision().unwrap()));
+    let proposed = view.clone().after([entry.clone()]).unwrap();
+    store.apply(entry.0, entry.1).unwrap();
+    let check = |rows: View, expected| {
+        assert_eq!(numbers(&rows), expected);
+        assert_eq!(computers::key_of(&rows, sample::key_id(1)).unwrap(), computer.keys[0]);
+        assert_eq!(rows.rows::<Computer>(name, None, 9).unwrap(), std::slice::from_ref(&computer));
+    };
+    check(view, [true, true, false]);
+    check(proposed, [true, false, true]);
+    check(store.view().unwrap(), [true, false, true]);
+    store.drain().await.unwrap();
+    check(store.view().unwrap(), [true, false, true]);
 }
 
 proptest! {
