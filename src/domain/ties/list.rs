@@ -57,12 +57,7 @@ impl Assignments {
     /// in another way since, which nothing would have recorded. The next import that names them with a key ties them again.
     pub(crate) fn undo(&mut self, import: RequestId, now: Timestamp) {
         for own in self.iter_mut() {
-            // A tie that the import has contradicted would keep the next one from making it again.
-            let is_contradicted = |tie: &Tie| {
-                tie.ended_by == Some(import) && matches!(tie.end, Some((_, EndCause::NewerImport)))
-            };
-            own.ties
-                .retain_mut(|tie| !(tie.imports.undo(import) || (own.end.is_none() && is_contradicted(tie))));
+            own.ties.retain_mut(|tie| !tie.imports.undo(import));
             own.mentions.retain_mut(|mention| !mention.undo(import));
             if let AssignedBy::Import { imports, .. } = &mut own.source
                 && imports.undo(import)
@@ -70,6 +65,15 @@ impl Assignments {
             {
                 (own.end, own.ended_by) = (Some((own.end.map_or(now, |(at, _)| at), EndCause::Undone)), None);
             }
+        }
+        // A tie that the import has contradicted would keep the next one from making it again.
+        let imported = self.iter().filter(|own| own.source.is_import());
+        let taken = Vec::from_iter(imported.flat_map(Assignment::live_ties).map(|tie| tie.key));
+        for own in self.current_mut() {
+            let is_contradicted = |tie: &Tie| {
+                tie.ended_by == Some(import) && matches!(tie.end, Some((_, EndCause::NewerImport)))
+            };
+            own.ties.retain(|tie| !is_contradicted(tie) || taken.contains(&tie.key));
         }
         let has_successor = self.iter().any(|own| own.end.is_none() && own.source.is_import());
         for own in self.iter_mut().filter(|own| own.ended_by == Some(import) && !has_successor) {

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::ImportedRow;
 use super::account::Account;
-use super::assignments::{Assignment, Assignments};
+use super::assignments::{Assignment, Assignments, Imports};
 use crate::callers::reason::EndCause;
 use crate::keys::sources::UNRECORDED;
 
@@ -19,9 +19,8 @@ const MENTIONS_MAX: usize = 32;
 pub struct Mention {
     object: Option<Uuid>,
     since: Timestamp,
-    /// The last import that has named the person.
-    import: RequestId,
-    /// The first import since then that has named somebody else. It may still name this person in another row.
+    imports: Imports,
+    /// The first import since the latest of those that has named somebody else. It may still name this person in another row.
     missed_by: Option<RequestId>,
 }
 
@@ -29,14 +28,14 @@ impl Mention {
     /// Takes back what `import` has said. Returns whether nothing is left.
     pub(super) fn undo(&mut self, import: RequestId) -> bool {
         self.missed_by.take_if(|missed_by| *missed_by == import);
-        self.import == import
+        self.imports.undo(import)
     }
 }
 
 impl Assignments {
     /// Brings the mentions up to date with `row`, which has been [imported](Self::import).
     pub(crate) fn note_mentions(&mut self, row: &ImportedRow<'_>, now: Timestamp) {
-        for own in self.mentions_mut(row, |_| true).filter(|own| own.import != row.import) {
+        for own in self.mentions_mut(row, |_| true).filter(|own| !own.imports.0.contains(&row.import)) {
             own.missed_by.get_or_insert(row.import);
         }
         for account in row.accounts {
@@ -48,12 +47,17 @@ impl Assignments {
                 if own.missed_by.take().is_some_and(|import| import != row.import) {
                     own.since = now;
                 }
-                own.import = row.import;
+                own.imports.add(row.import);
                 continue;
             }
             let since = self.named_while_assigned(account, row).unwrap_or(now);
             if let Some(own) = self.iter_mut().find(|own| own.end.is_some() && account.has_name_of(own)) {
-                own.mentions.push(Mention { object: row.object, since, import: row.import, missed_by: None });
+                own.mentions.push(Mention {
+                    object: row.object,
+                    since,
+                    imports: Imports(vec![row.import]),
+                    missed_by: None,
+                });
                 own.mentions.drain(..own.mentions.len().saturating_sub(MENTIONS_MAX));
             }
         }

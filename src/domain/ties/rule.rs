@@ -149,11 +149,12 @@ impl Assignments {
                             has_key(tie) || (shown.contains(&tie.since) && !other.source.is_officer());
                         sign_in.absent_keys.contains(&tie.key) || !(keys.is_empty() || is_shown)
                     };
-                    for tie in other.ties.iter_mut().filter(|tie| is_unshown(tie)) {
-                        tie.end = tie.end.or(other.is_resting.then_some((now, EndCause::NewVolume)));
+                    // A report may be sent again, and is then no news. Nor is a new key, to which a rotation may yet pass the ties.
+                    let wakes = other.is_resting && at > other.last && (keys.is_empty() || !shown.is_empty());
+                    for tie in other.ties.iter_mut().filter(|tie| wakes && is_unshown(tie)) {
+                        tie.end = tie.end.or(Some((now, EndCause::NewVolume)));
                     }
-                    // A report may be sent again, and is then no news.
-                    (other.last, other.is_resting) = (at, other.is_resting && at <= other.last);
+                    (other.last, other.is_resting) = (at, other.is_resting && !wakes);
                     other.sid = other.sid.take().or_else(|| account.sid.clone());
                     other.ties.iter_mut().for_each(|tie| tie.confirmed_at = tie.confirmed_at.max(at));
                 } else if accounts.iter().any(|present| present.is(other)) || other.last > at {

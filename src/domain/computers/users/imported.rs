@@ -178,7 +178,8 @@ impl Access {
         {
             return Ok(true);
         }
-        if self.reporter.is_none() && self.devices.iter().all(|device| self.is_rejected(Some(device.id))) {
+        let callers = self.devices.iter().map(|device| Some(device.id));
+        if callers.chain(self.reporter.map(|(device, _)| device)).all(|device| self.is_rejected(device)) {
             return Ok(false);
         }
         // A removed user's sign-ins are ignored. A restore may have lost sign-ins.

@@ -530,9 +530,9 @@ impl Company {
                 for computer in
                     self.computers.iter().filter(|own| has_one_name && self.cluster.key(own.key()).is_none())
                 {
-                    let kept = computer.keys.iter().rfind(|(key, _)| self.cluster.key(*key).is_some());
-                    kept.into_iter()
-                        .for_each(|(key, _)| self.evidence.cut_off(computer.disk, self.keys[key].made_at));
+                    let kept = computer.keys.iter().filter(|(key, _)| self.cluster.key(*key).is_some());
+                    self.evidence
+                        .cut_off(computer.disk, &Vec::from_iter(kept.map(|(key, _)| self.keys[key].made_at)));
                 }
             }
             _ => self.evidence = evidence.suspended(),

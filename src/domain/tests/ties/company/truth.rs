@@ -35,9 +35,9 @@ pub struct Evidence {
     plausible: BTreeMap<(Disk, Person), Unknowable>,
     /// The claims that a restore has suspended.
     suspended: BTreeSet<(Disk, Person)>,
-    /// Resumed claims to the keys up to a time, which no sign-in contradicts: a restore has lost the rotation that leads from those
+    /// Resumed claims to the keys that were made at some times, which no sign-in contradicts: a restore has lost the rotation that leads from those
     /// keys to the one in use, and two computers have the name.
-    cut_off: BTreeMap<(Disk, Person), Timestamp>,
+    cut_off: BTreeMap<(Disk, Person), Vec<Timestamp>>,
     /// The people whom a message has contradicted.
     refuted: BTreeSet<(Disk, Person)>,
     /// The disks for which an agent or an officer has named a user, so that the source is not the only one.
@@ -51,7 +51,8 @@ impl Evidence {
         let excuse = self.plausible.get(&(key.disk, person)).copied();
         let excuse =
             excuse.filter(|excuse| *excuse != Unknowable::UnreportedHandOver || key.owners.contains(&person));
-        let is_cut_off = self.cut_off.get(&(key.disk, person)).is_some_and(|until| key.made_at <= *until);
+        let is_cut_off =
+            self.cut_off.get(&(key.disk, person)).is_some_and(|times| times.contains(&key.made_at));
         excuse.or(is_cut_off.then_some(Unknowable::ResumedByOfficer))
     }
 
@@ -65,10 +66,11 @@ impl Evidence {
         self.witnessed.insert(disk);
     }
 
-    /// Nothing leads from the keys of `disk` up to the time `until` to its later ones.
-    pub fn cut_off(&mut self, disk: Disk, until: Timestamp) {
-        self.cut_off
-            .extend(self.plausible.keys().filter(|(own, _)| *own == disk).map(|claim| (*claim, until)));
+    /// Nothing leads from the keys of `disk` that were made at these `times` to its later ones.
+    pub fn cut_off(&mut self, disk: Disk, times: &[Timestamp]) {
+        self.cut_off.extend(
+            self.plausible.keys().filter(|(own, _)| *own == disk).map(|claim| (*claim, times.to_vec())),
+        );
     }
 
     /// A message contradicts the claims that `is_selected`.
@@ -110,8 +112,9 @@ impl Evidence {
 
     /// The evidence after a restore of this backup: none of it shows who has a disk now.
     pub fn suspended(&self) -> Self {
-        let suspended = self.plausible.keys().chain(&self.suspended).copied().collect();
-        Self { plausible: BTreeMap::new(), suspended, ..self.clone() }
+        let suspended =
+            self.plausible.keys().chain(self.cut_off.keys()).chain(&self.suspended).copied().collect();
+        Self { plausible: BTreeMap::new(), cut_off: BTreeMap::new(), suspended, ..self.clone() }
     }
 
     /// The evidence after an officer has declared this backup to be current.
