@@ -12,6 +12,7 @@ use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use hashbrown::DefaultHashBuilder;
+use strongroom_rows::terms::Number;
 
 /// Bits set for each row. All are in one word, so that a lookup misses the processor's cache at most once.
 const BITS_PER_ROW: u32 = 4;
@@ -63,9 +64,12 @@ impl RowFilter {
     }
 }
 
-/// A key up to and including its first zero byte, if it has one.
+/// A key up to and including its first zero byte, if it has one. If that begins a small number, the stem ends with the number.
 fn stem(key: &[u8]) -> Option<&[u8]> {
-    Some(&key[..=key.iter().position(|byte| *byte == 0)?])
+    match key.iter().position(|byte| *byte == 0)? {
+        1 => key.get(..=size_of::<Number>()),
+        zero => Some(&key[..=zero]),
+    }
 }
 
 #[cfg(test)]
@@ -98,5 +102,9 @@ mod tests {
             assert_eq!(filter.lacks_prefix(&key(30, prefix)), is_denied, "{prefix:?}");
         }
         assert!(!filter.lacks_prefix(&key(5, "PC-")));
+        filter.add(&key(22, "\0\0\0\x07\0rest"));
+        for (prefix, is_denied) in [("\0\0\0\x07\0", false), ("\0\0", false), ("\0\0\0\x08\0", true)] {
+            assert_eq!(filter.lacks_prefix(&key(22, prefix)), is_denied, "{prefix:?}");
+        }
     }
 }

@@ -118,6 +118,19 @@ pub fn name_of(tables: &dyn Tables, number: &Number) -> Result<Option<Bytes>, St
     Ok(row.and_then(|row| Some(row.slice_ref(name_in_row(&row)?))))
 }
 
+/// Gives `number` its `name`, if the log entry that did so is lost. That entry may also have taken the name from another number.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn restore_name(tables: &mut dyn TablesMut, number: &Number, name: &[u8]) -> Result<(), StateError> {
+    let holder = number_of(tables, name)?;
+    if name_of(tables, number)?.is_none() && holder < Some(*number) {
+        holder.iter().for_each(|holder| tables.unset(Table::Numbered as u8, holder));
+        tables.set(Table::Numbered as u8, number, &|bytes| bytes.extend(name_row(name)));
+    }
+    Ok(())
+}
+
 fn value(tables: &dyn Tables, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
     let (name, rest) = split(key);
     number_of(tables, name)?.map_or(Ok(None), |number| tables.get(table as u8, &joined(&[&number, rest])))

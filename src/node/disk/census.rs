@@ -19,7 +19,7 @@ use strongroom_store::{StoreError, format};
 use strongroom_values::ids::ClusterId;
 
 /// Tells apart the builds of one version whose censuses differ.
-const LAYOUT: u32 = 3;
+const LAYOUT: u32 = 2;
 
 /// The file of a data directory.
 #[derive(Debug, Clone)]
@@ -81,7 +81,7 @@ fn writer(cluster: ClusterId) -> (String, ClusterId) {
 
 fn write(path: &Path, cluster: ClusterId, census: &KeptCensus) -> Result<(), StoreError> {
     let mut file = HashedFile::create(path)?;
-    let segments = census.segments.iter().map(|segment| format::encode(&**segment));
+    let segments = census.segments.iter().map(|segment| format::encode(&*segment.without_patches()));
     for record in [format::encode(&writer(cluster)), format::encode(census)].into_iter().chain(segments) {
         file.write_length(record.len())?;
         file.write(&record)?;

@@ -157,6 +157,12 @@ async fn rows_behind_a_gap_replace_no_key_and_no_keyring() {
     let (mut resealed, mut rows) = (key.clone().unwrap(), Transaction::over(view));
     resealed.sealed.key_version = 2;
     change_key(&mut rows, resealed.id, |stored| stored.key = resealed.clone()).unwrap();
+    let machines = Vec::from_iter(
+        (0..90).map(|number| computers::key_of(&rows, sample::key_id(number)).unwrap().key.machine),
+    );
+    for id in &machines {
+        computers::change(&mut rows, id, |computer| computer.earlier_namesakes = 1).unwrap();
+    }
     rows.put(&KeyringRecord { generation: 3, current_key_version: 2, age_file: vec![2] });
     let entry = (
         LogPosition { term: 1, index: node.next },
@@ -173,5 +179,12 @@ async fn rows_behind_a_gap_replace_no_key_and_no_keyring() {
     let remains = Remains::read(copy.path()).unwrap();
     assert_eq!(computers::key(&remains.state, sample::key_id(0)).unwrap(), key);
     assert_eq!(cluster::keyring(&remains.state).unwrap(), keyring);
-    assert_eq!(computers::key(&remains.beyond_gaps.unwrap(), sample::key_id(0)).unwrap(), Some(resealed));
+    let beyond = remains.beyond_gaps.unwrap();
+    assert_eq!(computers::key(&beyond, sample::key_id(0)).unwrap(), Some(resealed));
+    // Some of them have got their numbers in the gap.
+    assert!(
+        machines
+            .iter()
+            .all(|id| computers::required(&beyond, id).is_ok_and(|own| own.earlier_namesakes == 1))
+    );
 }

@@ -1,6 +1,7 @@
 //! A run of machines with neighbouring ids. The columns that every list reads are uncompressed; the texts are
 //! compressed. Packing them costs far more than judging a machine, so the last few changes lie beside them as *patches*.
 
+use std::borrow::Cow;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
@@ -37,7 +38,8 @@ pub struct Segment {
     pub(super) due_at: Timestamp,
     pub(super) bloom: BloomFilter,
     packed: [Bytes; TEXT_KINDS],
-    /// In the order in which they were made.
+    /// In the order in which they were made. A segment is [packed](Self::without_patches) before it is saved.
+    #[serde(skip)]
     patches: Vec<Patch>,
     /// The models and errors of all its machines that count. Every page of the list shows their sums.
     #[serde(skip)]
@@ -45,7 +47,7 @@ pub struct Segment {
 }
 
 /// The texts of a machine that was judged after its segment was packed.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone)]
 struct Patch {
     place: u8,
     /// The machine is inserted at that place, instead of replacing the one there.
@@ -100,6 +102,14 @@ impl Segment {
             patches: Vec::new(),
             detail_counts: OnceLock::new(),
         }
+    }
+
+    /// The same segment without the texts that patches have replaced, which may name people who have been erased.
+    pub fn without_patches(&self) -> Cow<'_, Self> {
+        if self.patches.is_empty() {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(Self::of(&Vec::from_iter(self.open().entries()), None))
     }
 
     /// Whether so many machines can be [patched](Self::patch) in.

@@ -19,14 +19,15 @@ mod restore;
 use std::path::Path;
 
 use strongroom_domain::cluster::ClusterRecord;
-use strongroom_domain::computers;
+use strongroom_domain::computers::{self, Computer};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reveals::journal;
 use strongroom_domain::salvage::LostChange;
 use strongroom_domain::salvage::unapplied::Unapplied;
+use strongroom_domain::state::numbers::restore_name;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, Table};
-use strongroom_rows::Tables as _;
+use strongroom_rows::{Tables as _, terms};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::Payload;
@@ -40,7 +41,7 @@ use strongroom_values::ids::LogPosition;
 
 pub use self::fragments::Fragments;
 use super::cut_off::CutOff;
-use super::entries::{collect, collect_damaged, keys_in};
+use super::entries::{collect, collect_damaged, decoded, keys_in};
 use super::journal::Journal;
 
 /// Everything that is readable on a disk.
@@ -266,6 +267,15 @@ impl Remains {
         for entry in entries {
             // One that fails is a gap like any other.
             drop(replay.include(&mut beyond, entry.position, &entry.record));
+        }
+        let name = |(key, value): (&[u8], &[u8])| {
+            let computer = decoded(key, value).map(|computer: Computer| computer.id);
+            let id = computer.or_else(|| Some(keys_in(key, value).pop()?.machine))?;
+            Some((*terms::number_in(key[0], &key[1..])?, id))
+        };
+        for (number, id) in Vec::from_iter(beyond.written().filter_map(name)) {
+            let restored = restore_name(&mut beyond, &number, &id.row_key());
+            self.unread.extend(restored.err().map(|error| error.to_string()));
         }
         for (key, value) in beyond.written() {
             // New keys are among the unapplied ones.
