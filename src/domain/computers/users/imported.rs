@@ -88,7 +88,7 @@ impl Access {
             keys: &Vec::from_iter(keys.iter().map(|key| (key.id, key.made_at))),
             is_spoken_for: row.only_proposes
                 || self.is_assigned_to_others(&keys, &accounts)
-                || self.has_agent_for(rows, row, &keys)?,
+                || self.has_agent_for(rows, row, &keys, all)?,
             overrules: row.overrules,
         };
         self.assignments.import(&stated, now);
@@ -173,6 +173,7 @@ impl Access {
         rows: &dyn Rows,
         row: &SourceRow<'_>,
         keys: &[&DriveKey],
+        all: &[DriveKey],
     ) -> Result<bool, StateError> {
         if self.assignments.iter().any(|own| own.source.is_device() && !self.is_rejected(own.source.device()))
         {
@@ -185,12 +186,20 @@ impl Access {
         // A removed user's sign-ins are ignored. A restore may have lost sign-ins.
         let may_lack_sign_ins = self.assignments.iter().any(|own| own.ended_by_officer().is_some())
             || Suspension::since(rows)?.is_some();
+        let is_sent = |key: &DriveKey| {
+            Ok::<_, StateError>(computers::key(rows, key.id)?.is_none_or(|key| !self.rests_on_imports(&key)))
+        };
+        let mut may_be_older = false;
         for key in keys {
-            let is_agents = self.is_on_system_volume(key.id)
-                || computers::key(rows, key.id)?.is_none_or(|key| !self.rests_on_imports(&key));
-            // A row without a date or an object may be of a key from before the agent's, however late it comes.
-            let may_be_older = row.object.is_none() && key.made_at.is_none();
-            if (is_agents && may_lack_sign_ins) || (!is_agents && may_be_older) {
+            let is_agents = self.is_on_system_volume(key.id) || is_sent(key)?;
+            if is_agents && may_lack_sign_ins {
+                return Ok(true);
+            }
+            may_be_older |= !is_agents && row.object.is_none() && key.made_at.is_none();
+        }
+        // A row without a date or an object may be of a key from before the agent's, however late it comes.
+        for key in all.iter().filter(|_| may_be_older) {
+            if is_sent(key)? {
                 return Ok(true);
             }
         }
