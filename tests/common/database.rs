@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use strongroom_domain::state::Table;
 use strongroom_store::block::{Block, Packer};
 
 /// Rows by their keys.
@@ -28,11 +29,13 @@ impl StoppedDatabase {
         self.0.flush().expect("flushed");
     }
 
-    /// Overwrites a block inside one table. Opening the database does not read that block.
-    pub fn damage(&self) {
+    /// Overwrites a block inside `table`. Opening the database reads that block only if the table is indexed.
+    pub fn damage(&self, table: Table) {
         let bounds: Vec<_> = self.blocks().into_iter().map(|(bound, _)| bound).collect();
-        let within =
-            bounds.windows(2).find(|pair| pair[0][0] == pair[1][0]).expect("a table of several blocks");
+        let within = bounds
+            .windows(2)
+            .find(|pair| pair.iter().all(|bound| bound[0] == table as u8))
+            .expect("a table of several blocks");
         self.0.insert(&within[1], b"\xff").expect("written");
         self.0.flush().expect("flushed");
     }

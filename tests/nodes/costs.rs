@@ -68,7 +68,7 @@ async fn an_escrow_and_a_check_in_of_an_enrolled_device_stay_within_their_budget
         };
         devices.push((test.client(&rollout.enrol(&key.machine).await, &[1]), key, round));
     }
-    check(&test, ("an escrow", DEVICES), [21, 8, 9, 8, 1020, 1100], async {
+    check(&test, ("an escrow", DEVICES), [16, 8, 9, 7, 810, 880], async {
         for (client, key, round) in &mut devices {
             round.receipts.push(client.escrow(key).await.expect("stored"));
         }
@@ -111,7 +111,7 @@ fn report(round: &QuietRound) -> String {
 async fn an_importers_escrow_stays_within_its_budget() {
     let test = one_node().await;
     let client = test.client("importer", &[1]);
-    check(&test, ("an importer's escrow", DEVICES), [23, 13, 10, 11, 1150, 1250], async {
+    check(&test, ("an importer's escrow", DEVICES), [14, 13, 10, 7, 810, 880], async {
         for n in 0..DEVICES {
             client.escrow(&key_of(n)).await.expect("stored");
         }
@@ -122,7 +122,7 @@ async fn an_importers_escrow_stays_within_its_budget() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_of_a_table_stays_within_its_budget() {
     let test = one_node().await;
-    let nights = [("a row", [16, 8, 6, 6, 900, 950]), ("a repeated row", [11, 8, 4, 3, 660, 680])];
+    let nights = [("a row", [11, 8, 6, 4, 710, 740]), ("a repeated row", [11, 8, 4, 3, 720, 740])];
     for (night, (what, budgets)) in nights.into_iter().enumerate() {
         // The same file again would only resume the first import.
         let file = table(COMPUTERS) + &"\n".repeat(night);
@@ -134,7 +134,7 @@ async fn a_row_of_a_table_stays_within_its_budget() {
 async fn a_computer_of_intune_stays_within_its_budget() {
     let test = one_node().await;
     let nights =
-        [("a computer", [36, 18, 42, 13, 2500, 2650]), ("a repeated computer", [20, 42, 41, 5, 2400, 2450])];
+        [("a computer", [26, 28, 42, 10, 2450, 2550]), ("a repeated computer", [17, 42, 41, 5, 2600, 2650])];
     for (night, (what, budgets)) in (1..).zip(nights) {
         let file = intune_export(COMPUTERS, night);
         check(&test, (what, COMPUTERS), budgets, async { import(&test, "json", &file) }).await;

@@ -44,7 +44,7 @@ pub(super) fn index(state: &mut dyn State, is_missing: bool, at: Timestamp) -> R
             let StoredKey { key, history, .. } = key_of(state, key.id)?;
             let seen_at = history.disclosed_at.or((key.state == KeyState::Disclosed).then_some(at));
             secret.seen_at = secret.seen_at.or(seen_at);
-            if !secret.keys.contains(&key.id) {
+            if is_missing || !secret.keys.contains(&key.id) {
                 secret.add(key.id);
             }
             if secret.needs_row() {

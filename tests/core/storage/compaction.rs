@@ -67,11 +67,12 @@ async fn compaction_loses_nothing_under_writes_snapshots_and_readers() {
 async fn compaction_does_not_copy_a_damaged_database() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), StorageOptions { machine: undrained(), ..small() }).await;
-    node.escrow(0, 40).await;
+    node.escrow(0, 200).await;
     node.storage.close().await.unwrap();
     drop(node);
     let number = current(dir.path());
-    StoppedDatabase::open(&dir.path().join(format!("base/{number}"))).damage();
+    StoppedDatabase::open(&dir.path().join(format!("base/{number}")))
+        .damage(strongroom_domain::state::Table::Audit);
     let node = Node::open(dir.path(), always_compacting()).await.unwrap();
     wait_until(|| node.storage.state_store.suspicion().is_some()).await;
     let databases = || {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use strongroom_domain::dispatch::Reply;
-use strongroom_domain::state::State as _;
+use strongroom_domain::state::{State as _, Table};
 use strongroom_domain::testing::apply;
 use strongroom_replication::storage::StorageOptions;
 use strongroom_store::StoreError;
@@ -355,7 +355,7 @@ async fn a_row_that_applying_cannot_read_is_healed_by_reopening() {
     let entry = Payload::Decision(removal.into_decision().unwrap());
     node.storage.close().await.unwrap();
     drop(node);
-    StoppedDatabase::open(databases(&dir.path().join("base"))[0].parent().unwrap()).damage();
+    StoppedDatabase::open(databases(&dir.path().join("base"))[0].parent().unwrap()).damage(Table::Audit);
     let node = Node::open(dir.path(), manual()).await.unwrap();
     let error = node.storage.state_store.apply(position, entry.clone()).unwrap_err();
     assert!(error.is_of_the_database(), "{error:?}");
@@ -363,6 +363,19 @@ async fn a_row_that_applying_cannot_read_is_healed_by_reopening() {
     assert!(matches!(error, StoreError::Stopped(_)), "{error:?}");
     assert!(matches!(node.storage.close().await, Err(StoreError::Stopped(_))));
     drop(node);
+    assert_same(&Node::open(dir.path(), manual()).await.unwrap().storage, &expected);
+}
+
+/// Its index would lack keys, and the node would deny that they exist.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_with_a_damaged_block_of_computers_is_rebuilt_at_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::begin(dir.path(), manual()).await;
+    node.escrow(0, 100).await;
+    let expected = node.expected.clone();
+    node.storage.close().await.unwrap();
+    drop(node);
+    StoppedDatabase::open(databases(&dir.path().join("base"))[0].parent().unwrap()).damage(Table::Computer);
     assert_same(&Node::open(dir.path(), manual()).await.unwrap().storage, &expected);
 }
 

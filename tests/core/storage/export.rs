@@ -308,7 +308,7 @@ async fn a_spool_over_its_size_limit_ends_the_report_and_leaves_nothing() {
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 50).await;
     let folder = tempfile::tempdir().unwrap();
-    let limits = SpoolLimits { max_bytes: 1_000, ..SpoolLimits::default() };
+    let limits = SpoolLimits { max_bytes: 1_000, sort_memory_bytes: 2_000, ..SpoolLimits::default() };
     let spools = Spools::open(folder.path(), limits).unwrap();
     let sink = MachineSink::new(spools.begin(), None).unwrap();
     let failed = node.storage.state_store.export(numbers(TABLES), sink).await.err().unwrap();

@@ -6,9 +6,8 @@ use std::path::PathBuf;
 use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::keys::stored::KeyApart;
 use strongroom_domain::keys::{KeyRecord, KeyringRecord};
-use strongroom_domain::state::Row;
+use strongroom_domain::state::{Row, decode_row};
 use strongroom_node::seal::{Keyring, NodeKey, Part, SealContext, SealError};
-use strongroom_store::format;
 use strongroom_values::ids::{KeyId, NodeId};
 use strongroom_values::sealed::Sealed;
 use strongroom_values::secret::Secret;
@@ -25,7 +24,7 @@ fn rows<R: Row>(test: &TestCluster, node: NodeId) -> Vec<R> {
     let current = fs::read_to_string(base.join("current")).expect("a base is in use");
     let rows = StoppedDatabase::open(&base.join(current.trim())).rows();
     let rows = rows.into_iter().filter(|(key, _)| key[0] == R::TABLE as u8);
-    rows.map(|(_, value)| format::record::decode(&value).expect("a row")).collect()
+    rows.map(|(_, value)| decode_row(&value).expect("a row")).collect()
 }
 
 /// What a stopped node holds, and what it can open with.
