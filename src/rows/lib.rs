@@ -7,6 +7,8 @@ pub mod encoding;
 pub mod record;
 pub mod terms;
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 /// Read access to the state after one log entry.
@@ -36,6 +38,16 @@ pub trait Tables {
     fn number(&self, term: &[u8]) -> Result<Option<terms::Number>, StateError> {
         Ok(self.range(terms::INDEX, term, None, 1)?.first().and_then(|entry| entry.last_chunk().copied()))
     }
+}
+
+/// Tables whose rows can also be read with their keys.
+pub trait KeyedTables: Tables {
+    /// At most `limit` rows with these `keys`, in their order. Each is a key and a value.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    fn between(&self, table: u8, keys: Range<&[u8]>, limit: usize)
+    -> Result<Vec<(Bytes, Bytes)>, StateError>;
 }
 
 /// A state that is being changed. Reads see the writes before them.

@@ -23,7 +23,7 @@ use super::memtable::RowChange;
 /// its share.
 pub const BLOCK_MAX_BYTES: usize = 4 * 1024;
 /// Most bytes that a block may unpack to. No block is so large: a larger size is damage.
-const UNPACKED_MAX_BYTES: usize = 64 * 1024 * 1024;
+pub(super) const UNPACKED_MAX_BYTES: usize = 64 * 1024 * 1024;
 /// Greater than every key: no table has this number.
 pub const LAST_BOUND: &[u8] = &[u8::MAX];
 /// The lengths of key and value in front of a row, of four bytes each.
@@ -184,10 +184,7 @@ impl Packer {
         let (mut blocks, mut left) = (Vec::new(), rows.len());
         self.rows.clear();
         for (key, value) in rows {
-            self.rows.put_u32(length(key));
-            self.rows.put_u32(length(value));
-            self.rows.put_slice(key);
-            self.rows.put_slice(value);
+            self.push(key, value);
             left -= 1;
             if left == 0 || self.rows.len() >= size {
                 let bound = if left == 0 { bound } else { *key };
@@ -196,6 +193,20 @@ impl Packer {
             }
         }
         blocks
+    }
+
+    /// Packs `rows` into one block.
+    pub fn pack_one(&mut self, rows: &[(Bytes, Bytes)]) -> Vec<u8> {
+        self.rows.clear();
+        rows.iter().for_each(|(key, value)| self.push(key, value));
+        self.compressed()
+    }
+
+    fn push(&mut self, key: &[u8], value: &[u8]) {
+        self.rows.put_u32(length(key));
+        self.rows.put_u32(length(value));
+        self.rows.put_slice(key);
+        self.rows.put_slice(value);
     }
 
     /// The compressed rows, preceded by their size as [`block::uncompressed_size`] reads it.

@@ -1,5 +1,16 @@
 //! The keys of the rows that have changed, for a reader that derives something from the state.
 
+use serde::{Deserialize, Serialize};
+use strongroom_values::ids::LogPosition;
+
+use crate::StoreError;
+use crate::format::Payload;
+use crate::log::Log;
+use crate::state_store::StateStore;
+use crate::view::View;
+
+/// Bytes of the log that are read at once.
+const READ_BYTES: usize = 1024 * 1024;
 /// Most bytes that are noted. Beyond that, all rows count as changed.
 const NOTED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
@@ -13,8 +24,7 @@ pub struct ChangedKeys {
 }
 
 impl ChangedKeys {
-    /// The table and the key of each changed row, some of them several times, and of each entry that has left the
-    /// [index](strongroom_rows::terms). `None` if any row may have changed.
+    /// The table and the key of each changed row, some of them several times. `None` if any row may have changed.
     pub fn listed(&self) -> Option<impl Iterator<Item = (u8, &[u8])>> {
         let mut rest = &self.keys[..];
         self.is_listed.then_some(std::iter::from_fn(move || {
@@ -36,6 +46,62 @@ impl ChangedKeys {
             self.keys.extend_from_slice(&(key.len() as u32).to_ne_bytes());
             self.keys.extend_from_slice(key);
         }
+    }
+}
+
+/// A state up to which a reader has followed the changes. With it, the reader can go on after a restart.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bookmark {
+    position: LogPosition,
+    /// A repair changes rows without any entry, but it makes a new database.
+    database: String,
+}
+
+impl View {
+    /// The bookmark of this state.
+    pub fn bookmark(&self) -> Bookmark {
+        Bookmark { position: self.position.unwrap_or_default(), database: self.database.name() }
+    }
+}
+
+impl StateStore {
+    /// As [`StateStore::take_changes`], but with all changes since `bookmark`, which are read from `log`. If it cannot tell, all
+    /// rows count as changed. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Log`], [`StoreError::Entry`], [`StoreError::Closed`].
+    pub fn changes_since(&self, bookmark: &Bookmark, log: &Log) -> Result<(ChangedKeys, View), StoreError> {
+        let (_, view) = self.take_changes()?;
+        let (from, now) = (bookmark.position, view.bookmark());
+        let purged = log.state().map_err(StoreError::Log)?.purged;
+        let is_in_log =
+            Some(from) >= purged && from <= now.position && log.holds(from).map_err(StoreError::Log)?;
+        if !is_in_log || bookmark.database != now.database {
+            return Ok((ChangedKeys::default(), view));
+        }
+        let (mut changed, mut entries) = (ChangedKeys { is_listed: true, keys: Vec::new() }, 0);
+        for entry in log.entries(from.index + 1, now.position.index + 1, READ_BYTES) {
+            let (position, record) = entry.map_err(StoreError::Log)?;
+            if let Payload::Decision(decision) = Payload::of_entry(position, &record)? {
+                decision.rows().for_each(|(key, _)| changed.note(key));
+            }
+            entries += 1;
+            if !changed.is_listed {
+                break;
+            }
+        }
+        // The log may have been purged meanwhile.
+        changed.is_listed &= from.index + entries == now.position.index;
+        Ok((changed, view))
+    }
+
+    /// Whether `bookmark` is of no more use, or will not be once the log is purged.
+    ///
+    /// # Errors
+    /// [`StoreError::Closed`].
+    pub fn has_outrun(&self, bookmark: &Bookmark) -> Result<bool, StoreError> {
+        let snapshot = self.snapshots().newest().and_then(|file| file.position());
+        Ok(snapshot > Some(bookmark.position) || self.view()?.database.name() != bookmark.database)
     }
 }
 

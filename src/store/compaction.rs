@@ -232,7 +232,8 @@ impl DatabaseCopy {
     /// the last slice, so an unfinished copy never passes for a complete database.
     fn read(&self, database: &Database, max_bytes: usize) -> Result<(Changes, Applied, bool), StoreError> {
         let lower = self.cursor.clone().map_or(Bound::Unbounded, Bound::Excluded);
-        let Slice { rows, stopped_at } = database.slice((lower, Bound::Unbounded), usize::MAX, max_bytes)?;
+        let Slice { rows, stopped_at, .. } =
+            database.slice((lower, Bound::Unbounded), usize::MAX, max_bytes)?;
         let slice = rows.into_iter().map(|(key, value)| (key, Some(value))).collect();
         let is_last = stopped_at.is_none();
         let upto = if is_last { database.applied()?.unwrap_or_default() } else { Applied::default() };

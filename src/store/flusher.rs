@@ -200,7 +200,7 @@ impl Flusher {
         }
         let snapshots = self.snapshots.clone();
         self.measured(SnapshotAction::Build, |flusher| {
-            snapshots.write(&upto, Scan::over(flusher, [scan::EVERYTHING]).at_leisure())
+            snapshots.copy(&upto, Scan::over(flusher, [scan::EVERYTHING]).at_leisure().with_blocks())
         })
     }
 

@@ -77,7 +77,7 @@
 //! | [`state_store`] | the replicated state: apply, view, snapshot, install |
 //! | `shared`, `memtable`, `versions`, `database`, `database_dir`, `flusher`, `rebuild`, [`scan`], `scrub` | its parts |
 //! | `index` | finds rows by their terms, in memory |
-//! | `filter` | rows that the database certainly lacks |
+//! | `filter` | rows and terms that certainly do not exist |
 //! | `removal` | removal of large files in small steps |
 //! | [`compaction`] | rewriting the database when its files have grown far beyond its rows |
 //! | [`block`] | how rows are packed into sled's values |

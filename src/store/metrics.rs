@@ -72,7 +72,7 @@ label! {
     Reader, "reader" {
         /// The leader while it decides, and every replica while it applies an entry.
         Apply = "apply",
-        /// The census, while it follows changes.
+        /// The census and the index of the audit trail, while they follow changes.
         Census = "census",
         /// Requests and other background tasks.
         Other = "other",

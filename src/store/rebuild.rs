@@ -12,9 +12,6 @@ use super::replaced::{HasMore, StoredRows};
 use super::shared::OpenDatabase;
 use super::snapshot::{SnapshotFile, Snapshots};
 
-/// Rows written to a fresh database at once.
-pub(super) const LOAD_BATCH_ROWS: usize = 256;
-
 /// Opens the database in use, if there is one.
 pub(super) fn open_current(dir: &DatabaseDir) -> Result<Option<OpenDatabase>, StoreError> {
     dir.open_current()?.map(|(database, applied)| OpenDatabase::new(database, applied)).transpose()
@@ -130,22 +127,14 @@ fn can_go_on(applied: &Applied, durable: &Applied, log: &Log) -> Result<bool, St
     }
 }
 
-/// Fills an empty database with the rows of a snapshot and checks them all. The position is written last, so
+/// Fills an empty database with the blocks of a snapshot and checks all rows. The position is written last, so
 /// a half-filled database never passes for a complete one.
 pub(super) fn load(database: &Database, snapshot: Option<&SnapshotFile>) -> Result<(), StoreError> {
-    let Some(snapshot) = snapshot else {
-        database.write(&Changes::new(), &Applied::default())?;
-        return database.write_out();
-    };
-    let unfinished = Applied::default();
-    let mut batch = Changes::new();
-    snapshot.read_rows(|key, value| {
-        batch.insert(key, Some(value));
-        if batch.len() >= LOAD_BATCH_ROWS {
-            database.write(&std::mem::take(&mut batch), &unfinished)?;
-        }
-        Ok(())
-    })?;
-    database.write(&batch, snapshot.applied())?;
+    let mut applied = Applied::default();
+    if let Some(snapshot) = snapshot {
+        snapshot.read_blocks(|_, block, packed| database.append(block, packed))?;
+        applied.clone_from(snapshot.applied());
+    }
+    database.write(&Changes::new(), &applied)?;
     database.write_out()
 }

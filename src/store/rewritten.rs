@@ -10,9 +10,11 @@ use super::applied::Applied;
 use super::database::Database;
 use super::files::temporary_folder;
 use super::memtable::Changes;
-use super::rebuild::LOAD_BATCH_ROWS;
 use super::shared::{OpenDatabase, SharedState};
 use super::view::{View, short_key, unless_damaged};
+
+/// Rows written to the copy at once.
+const LOAD_BATCH_ROWS: usize = 256;
 
 /// Memory of sled's cache for the copy.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::StoreError;
-use super::database::{Database, Slice};
+use super::database::{Database, Slice, StoredBlock};
 use super::flusher::Flusher;
 use super::memtable::{Changes, RowChange, row_bytes};
 
@@ -44,7 +44,9 @@ impl Default for ScanLimits {
 
 /// A range of keys.
 pub(super) type KeyRange = (Bound<Vec<u8>>, Bound<Vec<u8>>);
-type RowQueue = VecDeque<(Bytes, Bytes)>;
+/// A key and a value.
+pub(super) type Row = (Bytes, Bytes);
+type RowQueue = VecDeque<Row>;
 
 /// A scan. The rows come range by range, and in each range in the order of keys.
 pub(super) struct Scan<'a> {
@@ -53,6 +55,8 @@ pub(super) struct Scan<'a> {
     ahead: VecDeque<KeyRange>,
     undo: Undo,
     slice: RowQueue,
+    /// The blocks within the slice whose rows are still as they were.
+    blocks: VecDeque<StoredBlock>,
     /// The end of the last pause, for a scan that pauses.
     rested: Option<Instant>,
 }
@@ -61,12 +65,30 @@ impl<'a> Scan<'a> {
     /// Begins a scan of `ranges`, which must not overlap. It shows the database as it is now.
     pub fn over(flusher: &'a mut Flusher, ranges: impl IntoIterator<Item = KeyRange>) -> Self {
         let ahead = ranges.into_iter().collect();
-        Self { flusher, ahead, undo: Undo::default(), slice: RowQueue::new(), rested: None }
+        Self {
+            flusher,
+            ahead,
+            undo: Undo::default(),
+            slice: RowQueue::new(),
+            blocks: VecDeque::new(),
+            rested: None,
+        }
     }
 
     /// The same scan at half the speed: all nodes write their snapshots at about the same time.
     pub fn at_leisure(self) -> Self {
         Self { rested: Some(Instant::now()), ..self }
+    }
+
+    /// The rows, each with the stored block that begins with it, if that can be copied.
+    pub fn with_blocks(mut self) -> impl Iterator<Item = Result<(Row, Option<StoredBlock>), StoreError>> {
+        std::iter::from_fn(move || {
+            let row = self.next()?;
+            Some(row.map(|row| {
+                let block = self.blocks.pop_front_if(|block| *block.keys.start() == row.0);
+                (row, block)
+            }))
+        })
     }
 
     /// Pauses for as long as the last slice took, unless the node stops or a write is waiting.
@@ -85,7 +107,7 @@ impl<'a> Scan<'a> {
         let Some((lower, upper)) = self.ahead.pop_front() else { return Ok(false) };
         let limits = self.flusher.scan_limits;
         let range = (lower.clone(), upper.clone());
-        let Slice { rows: read, stopped_at } =
+        let Slice { rows: read, mut blocks, stopped_at } =
             self.flusher.database.slice(range, limits.slice_max_rows, limits.slice_max_bytes)?;
         let upto = match stopped_at {
             Some(key) => {
@@ -94,7 +116,9 @@ impl<'a> Scan<'a> {
             }
             None => upper,
         };
-        self.slice = as_it_was(read.into(), self.undo.take(&(lower, upto)));
+        let before = self.undo.take(&(lower, upto));
+        blocks.retain(|block| before.range::<Bytes, _>(block.keys.clone()).next().is_none());
+        (self.slice, self.blocks) = (as_it_was(read.into(), before), blocks.into());
         Ok(true)
     }
 

@@ -75,7 +75,7 @@ impl Scrub {
             return Ok(ScrubStep::More);
         }
         let lower = self.cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
-        let Slice { rows, stopped_at } =
+        let Slice { rows, stopped_at, .. } =
             database.slice((lower, Bound::Unbounded), STEP_MAX_ROWS, STEP_MAX_BYTES)?;
         for (key, value) in rows {
             self.counted.change(&key, None, Some(&value));

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use strongroom_rows::terms::INDEX;
 use strongroom_util::mutex::lock;
 
 use super::StoreError;
@@ -164,11 +163,11 @@ impl SharedState {
     pub fn commit(&self, mut effect: Effect) -> bool {
         self.work.written_rows.inc_by(effect.changes.len() as u64);
         self.work.written_bytes.inc_by(changed_bytes(&effect.changes) as u64);
-        effect.changes.append(&mut effect.entries);
         let mut state = self.lock();
+        effect.changes.keys().for_each(|key| state.changed.note(key));
+        state.index.announce(&effect.entries);
+        effect.changes.append(&mut effect.entries);
         state.memtable.put(&effect.changes);
-        let noted = effect.changes.iter().filter(|(key, change)| key[0] != INDEX || change.is_none());
-        noted.for_each(|(key, _)| state.changed.note(key));
         state.applied = effect.applied;
         if state.recent.len() == RECENT_MAX {
             state.recent.pop_front();

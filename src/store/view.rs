@@ -1,12 +1,12 @@
 //! Reading the state at one index.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use strongroom_rows::terms::{self, INDEX, Number};
-use strongroom_rows::{StateError, Tables};
+use strongroom_rows::{KeyedTables, StateError, Tables};
 use strongroom_util::metrics::Counters;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::LogPosition;
@@ -75,6 +75,7 @@ impl View {
                 let mut entries = entries_of(&decision, |key| {
                     changes.get(key).map_or_else(|| self.uncounted(key), |change| Ok(change.clone()))
                 })?;
+                self.index.announce(&entries);
                 changes.extend(decision.changes());
                 changes.append(&mut entries);
             }
@@ -148,16 +149,28 @@ impl View {
         limit: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
         if range.prefix[0] == INDEX {
+            if self.index.lacks(&range.prefix) {
+                let new = changes.range::<[u8], _>(range.bounds()).filter(|(_, change)| change.is_some());
+                return Ok(new.take(limit).map(|(key, _)| key.slice(1..)).collect());
+            }
             let keys = self.index.keys(range.bounds().0, &range.prefix);
             let entries = self.merge(range, changes, keys.map(|key| Ok((key, Bytes::new()))), limit)?;
             return Ok(entries.into_iter().map(|(key, _)| key.slice(1..)).collect());
         }
+        Ok(self.rows_in(range, changes, limit)?.into_iter().map(|(_, value)| value).collect())
+    }
+
+    fn rows_in(
+        &self,
+        range: &PrefixRange,
+        changes: &Changes,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
         self.count_read();
         let (lower, upper) = range.bounds();
         let stored =
             (!self.database.filter.lacks_prefix(&range.prefix)).then(|| self.database.between(lower, upper));
-        let rows = unless_damaged(|| self.merge(range, changes, stored.into_iter().flatten(), limit))?;
-        Ok(rows.into_iter().map(|(_, value)| value).collect())
+        unless_damaged(|| self.merge(range, changes, stored.into_iter().flatten(), limit))
     }
 
     fn merge(
@@ -291,6 +304,20 @@ pub(super) fn short_key(table: u8, key: &[u8]) -> ShortKey {
 impl From<StoreError> for StateError {
     fn from(error: StoreError) -> Self {
         Self(Box::new(error))
+    }
+}
+
+impl KeyedTables for View {
+    fn between(
+        &self,
+        table: u8,
+        keys: Range<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+        let (lower, end) = (Bound::Included(short_key(table, keys.start)), short_key(table, keys.end));
+        let rows =
+            self.rows_in(&PrefixRange { prefix: short_key(table, &[]), lower, end }, &Changes::new(), limit)?;
+        Ok(rows.into_iter().map(|(key, value)| (key.slice(1..), value)).collect())
     }
 }
 

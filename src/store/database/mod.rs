@@ -5,14 +5,14 @@ mod recent;
 mod write;
 
 use std::io;
-use std::ops::{Bound, Deref, RangeBounds};
+use std::ops::{Bound, Deref, RangeBounds, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use sled::Db;
+use sled::{Db, IVec};
 use smallvec::SmallVec;
 
 use self::recent::{Found, RecentBlocks};
@@ -32,7 +32,7 @@ const APPLIED_KEY: &[u8] = &[0];
 const FIRST_ROW_KEY: &[u8] = &[1];
 /// Size of the segments of sled's log. This is its default: it refuses to open a database with another size.
 pub(super) const SEGMENT_BYTES: usize = 512 * 1024;
-/// The filter has this share of the size of the cache: by default, 8 bits a row for a million machines with two keys.
+/// A filter has this share of the size of the cache: by default, 8 bits a row for a million machines with two keys.
 const FILTER_SHARE: u64 = 4;
 /// Additional lookups of a block that was read at a random place in a large database. sled collects accesses in 256 queues of 64
 /// accesses each, and evicts pages only when a queue is full. With one access for each page, some 150 MiB of pages stay in memory
@@ -164,23 +164,41 @@ impl Database {
         DatabaseRows { database: self.clone(), lower, upper, block: None }
     }
 
-    /// The first rows in `range`, until there are `max_rows` of them, or they have `max_bytes` or more.
+    /// The first rows in `range`, until there are `max_rows` of them, or they have `max_bytes` or more. The database must not be
+    /// written meanwhile.
     pub fn slice(
         &self,
         range: (Bound<Vec<u8>>, Bound<Vec<u8>>),
         max_rows: usize,
         max_bytes: usize,
     ) -> Result<Slice, StoreError> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        for row in self.range(range) {
-            let (key, value) = row?;
-            bytes += key.len() + value.len();
-            rows.push((key.clone(), value));
-            if bytes >= max_bytes || rows.len() >= max_rows {
-                return Ok(Slice { rows, stopped_at: Some(key) });
+        let (mut slice, mut bytes) = (Slice::default(), 0);
+        let [lower, upper] = [&range.0, &range.1].map(|bound| bound.as_ref().map(Vec::as_slice));
+        let from = if lower == Bound::Unbounded { Bound::Included(FIRST_ROW_KEY) } else { lower };
+        for found in self.db.range::<&[u8], _>((from, Bound::Unbounded)) {
+            let (bound, packed) = found?;
+            let (block, start) = (Block::unpack(&packed)?, slice.rows.len());
+            let rows = block.rows()?;
+            for (key, value) in
+                rows.iter().filter(|(key, _)| RangeBounds::<[u8]>::contains(&(lower, upper), *key))
+            {
+                bytes += key.len() + value.len();
+                slice.rows.push((block.share(key), block.share(value)));
+                if bytes >= max_bytes || slice.rows.len() >= max_rows {
+                    return Ok(Slice { stopped_at: Some(block.share(key)), ..slice });
+                }
+            }
+            let own = &slice.rows[start..];
+            if let Some(((first, _), (last, _))) =
+                own.first().zip(own.last()).filter(|_| own.len() == rows.len())
+            {
+                slice.blocks.push(StoredBlock { keys: first.clone()..=last.clone(), packed });
+            }
+            if matches!(upper, Bound::Included(upper) | Bound::Excluded(upper) if bound[..] >= *upper) {
+                break;
             }
         }
-        Ok(Slice { rows, stopped_at: None })
+        Ok(slice)
     }
 
     /// The blocks that may have rows from the key `first` up to the key `end`. One that is damaged does not end them. The
@@ -238,6 +256,16 @@ impl Database {
         Arc::strong_count(&self.0) == 1
     }
 
+    /// The size of each of its [filters](crate::filter).
+    pub fn filter_bytes(&self) -> u64 {
+        self.cache_bytes / FILTER_SHARE
+    }
+
+    /// The name of its folder, which no other database of the node has had.
+    pub fn name(&self) -> String {
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     /// Bytes on disk.
     pub fn bytes_on_disk(&self) -> Result<u64, StoreError> {
         Ok(self.db.size_on_disk()?)
@@ -255,10 +283,20 @@ impl Database {
 }
 
 /// The result of [`Database::slice`].
+#[derive(Default)]
 pub(super) struct Slice {
     pub rows: Vec<(Bytes, Bytes)>,
+    /// The blocks that lie wholly within these rows, in order.
+    pub blocks: Vec<StoredBlock>,
     /// The last key, if there may be more rows behind it.
     pub stopped_at: Option<Bytes>,
+}
+
+/// A block as sled has it.
+pub(super) struct StoredBlock {
+    /// Its first and its last key.
+    pub keys: RangeInclusive<Bytes>,
+    pub packed: IVec,
 }
 
 /// The iterator of [`Database::range`].

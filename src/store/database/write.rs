@@ -67,6 +67,14 @@ impl Database {
         }
     }
 
+    /// Stores a packed `block` as it is, behind all others, in a database that is being filled.
+    pub fn append(&self, block: &Block, packed: &[u8]) -> Result<(), StoreError> {
+        let rows = block.rows()?;
+        rows.iter().for_each(|(key, _)| self.filter.add(key));
+        rows.last().map(|(bound, _)| self.db.insert(bound, packed)).transpose()?;
+        Ok(())
+    }
+
     /// Finishes the flush that a crash has interrupted, if there is one. Call it before anything is read.
     ///
     /// # Errors

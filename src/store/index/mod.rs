@@ -15,11 +15,18 @@ use strongroom_rows::terms::{self, INDEX, INDEXED};
 use self::set::{PackedSet, Unsorted};
 use crate::StoreError;
 use crate::database::{Database, ShortKey};
+use crate::filter::TermFilter;
 use crate::memtable::Changes;
 
 /// The entries of a database or of a snapshot. Clones share them.
-#[derive(Clone, Default)]
-pub(crate) struct Index(Arc<RwLock<PackedSet>>);
+#[derive(Clone)]
+pub(crate) struct Index(Arc<Parts>);
+
+struct Parts {
+    set: RwLock<PackedSet>,
+    /// It also has the entries in the memtable.
+    filter: TermFilter,
+}
 
 /// Collects the entries of rows.
 #[derive(Default)]
@@ -33,8 +40,11 @@ impl IndexBuilder {
         }
     }
 
-    pub fn finish(self) -> Index {
-        Index(Arc::new(RwLock::new(self.0.into())))
+    /// The index, with a filter of about `filter_bytes`.
+    pub fn finish(self, filter_bytes: u64) -> Index {
+        let filter = TermFilter::new(filter_bytes);
+        self.0.iter().for_each(|entry| filter.add(entry));
+        Index(Arc::new(Parts { set: RwLock::new(self.0.into()), filter }))
     }
 }
 
@@ -48,13 +58,23 @@ impl Index {
             });
             read = read.and(added);
         }
-        (builder.finish(), read)
+        (builder.finish(database.filter_bytes()), read)
+    }
+
+    /// Notes `entries` that are about to be added to the memtable.
+    pub fn announce(&self, entries: &Changes) {
+        entries.keys().for_each(|key| self.0.filter.add(&key[1..]));
+    }
+
+    /// Whether certainly no entry begins with `prefix`, neither here nor in the memtable. It has the table in front.
+    pub fn lacks(&self, prefix: &[u8]) -> bool {
+        self.0.filter.lacks_prefix(&prefix[1..])
     }
 
     /// Takes the entries that [`split_off`] has found in a flush.
     pub fn write(&self, entries: &Changes) {
         for (key, change) in entries {
-            let mut set = self.0.write().unwrap_or_else(PoisonError::into_inner);
+            let mut set = self.0.set.write().unwrap_or_else(PoisonError::into_inner);
             if change.is_some() { set.insert(&key[1..]) } else { set.remove(&key[1..]) }
         }
     }
@@ -71,7 +91,7 @@ impl Index {
             if matches!(&lower, Bound::Included(key) if key[0] != INDEX) {
                 return None;
             }
-            let set = self.0.read().unwrap_or_else(PoisonError::into_inner);
+            let set = self.0.set.read().unwrap_or_else(PoisonError::into_inner);
             let entry = set.first(lower.as_ref().map(|key| &key[1..]))?;
             let key = entry.starts_with(&prefix[1..]).then(|| [&[INDEX], &entry[..]].concat())?;
             lower = Bound::Excluded(ShortKey::from(&key[..]));

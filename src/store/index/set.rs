@@ -103,11 +103,19 @@ impl Unsorted {
         let length = u16::try_from(string.len()).unwrap_or(u16::MAX);
         self.places.push((u64::from_be_bytes(head), (start as u64) << u16::BITS | u64::from(length)));
     }
+
+    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        self.places.iter().map(|(_, place)| string_at(&self.bytes, *place))
+    }
+}
+
+fn string_at(bytes: &[u8], place: u64) -> &[u8] {
+    &bytes[(place >> u16::BITS) as usize..][..usize::from(place as u16)]
 }
 
 impl From<Unsorted> for PackedSet {
     fn from(Unsorted { bytes, mut places }: Unsorted) -> Self {
-        let string = |place: u64| &bytes[(place >> u16::BITS) as usize..][..usize::from(place as u16)];
+        let string = |place: u64| string_at(&bytes, place);
         places.sort_unstable_by(|one, other| {
             one.0.cmp(&other.0).then_with(|| string(one.1).cmp(string(other.1)))
         });
@@ -140,17 +148,22 @@ struct Cursor<'a> {
 impl<'a> Cursor<'a> {
     /// The first string of `chunk` that is not before `wanted`.
     fn at(chunk: &'a [u8], wanted: &[u8]) -> Self {
-        let mut cursor = Self { chunk, bytes: 0..0, string: ShortKey::new(), shared_before: 0 };
-        cursor.advance();
-        while !cursor.bytes.is_empty() {
-            let shared = shared_bytes(&cursor.string, wanted);
-            if cursor.string.get(shared) >= wanted.get(shared) {
-                break;
+        let (mut start, mut shared_before) = (0, 0);
+        while let Some((shared, own)) = decode(&chunk[start..]) {
+            let end = start + 3 + own.len();
+            // Otherwise it has the byte that puts the previous string before `wanted`.
+            if shared <= shared_before {
+                let more = shared_bytes(own, &wanted[shared..]);
+                if own.get(more) >= wanted.get(shared + more) {
+                    let mut string = ShortKey::from(&wanted[..shared]);
+                    string.extend_from_slice_copy(own);
+                    return Self { chunk, bytes: start..end, string, shared_before };
+                }
+                shared_before = shared + more;
             }
-            cursor.shared_before = shared;
-            cursor.advance();
+            start = end;
         }
-        cursor
+        Self { chunk, bytes: start..start, string: ShortKey::new(), shared_before }
     }
 
     fn is_at(&self, string: &[u8]) -> bool {
@@ -160,13 +173,18 @@ impl<'a> Cursor<'a> {
     fn advance(&mut self) {
         let start = self.bytes.end;
         self.bytes = start..start;
-        if let [shared, low, high, rest @ ..] = &self.chunk[start..] {
-            let own = &rest[..usize::from(u16::from_le_bytes([*low, *high]))];
-            self.string.truncate(usize::from(*shared));
+        if let Some((shared, own)) = decode(&self.chunk[start..]) {
+            self.string.truncate(shared);
             self.string.extend_from_slice_copy(own);
             self.bytes.end += 3 + own.len();
         }
     }
+}
+
+/// Of the string at the beginning of `bytes`: how many bytes it shares with the one before it, and its others.
+fn decode(bytes: &[u8]) -> Option<(usize, &[u8])> {
+    let ([shared, low, high], rest) = bytes.split_first_chunk()?;
+    Some((usize::from(*shared), &rest[..usize::from(u16::from_le_bytes([*low, *high]))]))
 }
 
 fn encode(chunk: &mut Vec<u8>, string: &[u8], shared: usize) {

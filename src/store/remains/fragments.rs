@@ -22,10 +22,15 @@ pub fn search_entry(mut record: &[u8], take: TakeRow<'_>) {
 
 /// Searches a snapshot.
 pub(super) fn search_snapshot(path: &Path, take: TakeRow<'_>) -> io::Result<()> {
-    search(path, |bytes| row_at(bytes, take))
+    search(path, |bytes| {
+        let (length, rest) = bytes.split_first_chunk()?;
+        let length = u32::from_le_bytes(*length) as usize;
+        let block = rest.get(..length).and_then(|packed| take_block(packed, take));
+        block.map(|()| size_of::<u32>() + length).or_else(|| row_at(bytes, take))
+    })
 }
 
-/// The length of the row at the beginning of `bytes`, if it is taken. Snapshots and log entries write a row alike.
+/// The length of the row at the beginning of `bytes`, if it is taken. Log entries and unpacked snapshots write a row alike.
 fn row_at(bytes: &[u8], take: TakeRow<'_>) -> Option<usize> {
     let mut rest = bytes;
     let (key, value) = next_row(&mut rest)?;
@@ -36,19 +41,24 @@ fn row_at(bytes: &[u8], take: TakeRow<'_>) -> Option<usize> {
 pub(super) fn search_database(path: &Path, take: TakeRow<'_>) -> io::Result<()> {
     search(path, |bytes| {
         let (length, rest) = sled_length(bytes)?;
-        let packed = rest.get(..length)?;
-        let size = u32::from_le_bytes(*packed.first_chunk()?) as usize;
-        if size == 0 || size > BLOCK_MAX_BYTES || length > 2 * size {
-            return None;
-        }
-        let block = Block::unpack(packed).ok()?;
-        let mut rows = block.iter().map_while(Result::ok).peekable();
-        rows.peek()?;
-        for (key, value) in rows {
-            take(key, value);
-        }
+        take_block(rest.get(..length)?, take)?;
         Some(bytes.len() - rest.len() + length)
     })
+}
+
+/// Offers the rows in `packed`. `None` if it is no block.
+fn take_block(packed: &[u8], take: TakeRow<'_>) -> Option<()> {
+    let size = u32::from_le_bytes(*packed.first_chunk()?) as usize;
+    if size == 0 || size > BLOCK_MAX_BYTES || packed.len() > 2 * size {
+        return None;
+    }
+    let block = Block::unpack(packed).ok()?;
+    let mut rows = block.iter().map_while(Result::ok).peekable();
+    rows.peek()?;
+    for (key, value) in rows {
+        take(key, value);
+    }
+    Some(())
 }
 
 /// A length below 16 MiB as sled 0.34 writes it, and the bytes behind it.

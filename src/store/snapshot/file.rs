@@ -1,7 +1,8 @@
 //! Reading a snapshot file.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Take};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,18 +12,23 @@ use bytes::Bytes;
 use strongroom_util::task::spawn_blocking;
 use strongroom_values::ids::LogPosition;
 
-use super::{BUFFER_BYTES, HASH_BYTES, HEADER_MAX_BYTES, KEY_MAX_BYTES, MAGIC};
+use super::{BUFFER_BYTES, HASH_BYTES, HEADER_MAX_BYTES, MAGIC, unpacked};
 use crate::StoreError;
 use crate::applied::Applied;
+use crate::block::{Block, UNPACKED_MAX_BYTES};
 use crate::files::FromStart;
-use crate::format::{self, FormatError, VALUE_MAX_BYTES};
+use crate::format::{self, FormatError};
 
 /// A complete snapshot file. Clones share the open file.
 #[derive(Debug, Clone)]
 pub struct SnapshotFile {
     applied: Arc<Applied>,
+    /// Where its blocks are.
+    body: Range<u64>,
     bytes: u64,
     file: Arc<File>,
+    /// It has [plain rows](unpacked) instead.
+    is_unpacked: bool,
     path: PathBuf,
     sha256: [u8; 32],
     /// Where the snapshot begins in the file: behind the heading of a backup, and otherwise at 0.
@@ -87,9 +93,27 @@ impl SnapshotFile {
         Ok(chunk.into())
     }
 
-    /// The offset of the first row.
-    pub(super) fn rows_offset(&self) -> u64 {
-        self.bytes - HASH_BYTES - self.applied.bytes - 8 * self.applied.rows
+    /// The block at this `place`, which [`SnapshotFile::read_blocks`] has named. Blocks.
+    pub(super) fn block_at(&self, place: &Range<u64>) -> Result<Block, StoreError> {
+        let length = place.end - place.start;
+        let read = self
+            .read_at(place.start, length as usize)
+            .and_then(|bytes| self.next_block(&mut bytes[..].take(length)));
+        self.unpack(&read.map_err(StoreError::io("reading", &self.path))?)
+    }
+
+    fn next_block(&self, body: &mut Take<impl Read>) -> io::Result<Bytes> {
+        if self.is_unpacked {
+            return unpacked::next_block(body);
+        }
+        let length = format::read_length(body, UNPACKED_MAX_BYTES)?;
+        format::read_bytes(body, length)
+    }
+
+    /// A block all of whose rows can be read.
+    fn unpack(&self, packed: &[u8]) -> Result<Block, StoreError> {
+        let block = Block::unpack(packed).ok().filter(|block| block.iter().all(|row| row.is_ok()));
+        block.ok_or_else(|| damaged(&self.path, "a block of its records cannot be read"))
     }
 
     /// Opens the file at `path` and reads its header and its end, but not its rows.
@@ -111,7 +135,8 @@ impl SnapshotFile {
         let mut first = [0; 12];
         file.read_exact_at(&mut first, start).map_err(too_short)?;
         let (magic, length) = first.split_at(8);
-        if magic != MAGIC {
+        let is_unpacked = magic == unpacked::MAGIC;
+        if magic != MAGIC && !is_unpacked {
             return Err(damaged(path, "it does not contain a database snapshot"));
         }
         let length = u32::from_le_bytes(length.try_into().expect("the last four of twelve bytes")) as usize;
@@ -125,13 +150,18 @@ impl SnapshotFile {
             FormatError::Newer { found } => StoreError::newer(path, "is a database snapshot", found),
             error => damaged(path, &format!("its header cannot be read: {error}")),
         })?;
-        if Some(bytes) != total_bytes(length, &applied) {
+        let end = bytes.saturating_sub(HASH_BYTES + if is_unpacked { 0 } else { size_of::<u64>() as u64 });
+        let (body, mut stated) = (12 + length as u64..end, [0; size_of::<u64>()]);
+        file.read_exact_at(&mut stated, start + end).map_err(too_short)?;
+        let stated =
+            if is_unpacked { unpacked::body_bytes(&applied) } else { Some(u64::from_le_bytes(stated)) };
+        if stated.and_then(|stated| stated.checked_add(body.start)) != Some(end) {
             return Err(damaged(path, "its size does not match its header"));
         }
         let mut sha256 = [0; 32];
         file.read_exact_at(&mut sha256, start + bytes - HASH_BYTES).map_err(io)?;
         let (applied, file, path) = (applied.into(), file.into(), path.to_owned());
-        Ok(Self { applied, bytes, file, path, sha256, start, _temporary: None })
+        Ok(Self { applied, body, bytes, file, is_unpacked, path, sha256, start, _temporary: None })
     }
 
     pub(super) fn open_temporary(path: TemporaryPath) -> Result<Self, StoreError> {
@@ -144,31 +174,36 @@ impl SnapshotFile {
         Self { path, _temporary: None, ..self }
     }
 
-    /// Reads every row in order, and checks hash, digest and counts. Whatever `each` did with the rows counts
-    /// only if this succeeds.
+    /// Reads every block in order, and checks hash, digest and counts. `each` gets its place, its rows and its packed bytes.
+    /// Whatever it did with them counts only if this succeeds.
     ///
     /// # Errors
     /// [`StoreError::Snapshot`] if the file is damaged; errors of `each`.
-    pub(crate) fn read_rows(
+    pub(crate) fn read_blocks(
         &self,
-        mut each: impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
+        mut each: impl FnMut(Range<u64>, &Block, &[u8]) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let mut reader = self.reader();
-        let cut = StoreError::io("reading", &self.path);
-        io::copy(&mut (&mut reader).take(self.rows_offset()), &mut io::sink()).map_err(cut)?;
-        let mut counted = Applied::default();
-        for _ in 0..self.applied.rows {
-            let key_length = format::read_length(&mut reader, KEY_MAX_BYTES).map_err(cut)?;
-            let value_length = format::read_length(&mut reader, VALUE_MAX_BYTES).map_err(cut)?;
-            let key = format::read_bytes(&mut reader, key_length).map_err(cut)?;
-            let value = format::read_bytes(&mut reader, value_length).map_err(cut)?;
-            if counted.bytes + (key_length + value_length) as u64 > self.applied.bytes {
+        let (mut reader, cut) = (self.reader(), StoreError::io("reading", &self.path));
+        io::copy(&mut (&mut reader).take(self.body.start), &mut io::sink()).map_err(cut)?;
+        let mut body = reader.take(self.body.end - self.body.start);
+        let (mut counted, mut last_key) = (Applied::default(), Vec::new());
+        while body.limit() > 0 {
+            let (start, packed) = (self.body.end - body.limit(), self.next_block(&mut body).map_err(cut)?);
+            let block = self.unpack(&packed)?;
+            for (key, value) in block.iter().flatten() {
+                if *key <= *last_key {
+                    return Err(damaged(&self.path, "its records are out of order"));
+                }
+                counted.change(key, None, Some(value));
+                key.clone_into(&mut last_key);
+            }
+            if counted.bytes > self.applied.bytes {
                 return Err(damaged(&self.path, "it contains more data than its header says"));
             }
-            counted.change(&key, None, Some(&value));
-            each(key, value)?;
+            each(start..self.body.end - body.limit(), &block, &packed)?;
         }
-        self.compare_hash(reader)?;
+        body.set_limit(self.bytes - HASH_BYTES - self.body.end);
+        self.compare_hash(body)?;
         if !self.applied.describes(&counted) {
             return Err(damaged(&self.path, "its records do not match the checksum in its header"));
         }
@@ -177,7 +212,7 @@ impl SnapshotFile {
 
     /// Reads and checks the whole file.
     pub(crate) fn verify(&self) -> Result<(), StoreError> {
-        self.read_rows(|_, _| Ok(()))
+        self.read_blocks(|_, _, _| Ok(()))
     }
 
     /// Checks the hash of the file, but not the digest of its rows. Blocks.
@@ -185,17 +220,17 @@ impl SnapshotFile {
     /// # Errors
     /// [`StoreError::Snapshot`] if it does not match; [`StoreError::Io`].
     pub fn verify_hash(&self) -> Result<(), StoreError> {
-        let mut reader = self.reader().take(self.bytes - HASH_BYTES);
-        io::copy(&mut reader, &mut io::sink()).map_err(StoreError::io("reading", &self.path))?;
-        self.compare_hash(reader.into_inner())
+        self.compare_hash(self.reader().take(self.bytes - HASH_BYTES))
     }
 
     fn reader(&self) -> Hashing<impl Read> {
         Hashing::new(BufReader::with_capacity(BUFFER_BYTES, FromStart::new(&*self.file).skipping(self.start)))
     }
 
-    fn compare_hash(&self, read: Hashing<impl Read>) -> Result<(), StoreError> {
-        if read.finish() == self.sha256 {
+    /// Reads the `rest` of what the hash covers.
+    fn compare_hash(&self, mut rest: Take<Hashing<impl Read>>) -> Result<(), StoreError> {
+        io::copy(&mut rest, &mut io::sink()).map_err(StoreError::io("reading", &self.path))?;
+        if rest.into_inner().finish() == self.sha256 {
             Ok(())
         } else {
             Err(damaged(&self.path, "its checksum does not match"))
@@ -205,12 +240,6 @@ impl SnapshotFile {
 
 pub(super) fn damaged(path: &Path, reason: &str) -> StoreError {
     StoreError::Snapshot { path: path.to_owned(), reason: reason.to_owned() }
-}
-
-/// The length of a snapshot with such a header; `None` if the numbers in it are nonsense.
-fn total_bytes(header: usize, applied: &Applied) -> Option<u64> {
-    let lengths = applied.rows.checked_mul(8)?;
-    (MAGIC.len() as u64 + 4 + header as u64 + HASH_BYTES).checked_add(lengths)?.checked_add(applied.bytes)
 }
 
 /// Hashes everything that is read through it.

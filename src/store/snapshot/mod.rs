@@ -1,15 +1,16 @@
 //! Snapshots: the whole state after one entry, in one file.
 //!
 //! ```text
-//! "STRGSNAP"            8 bytes
-//! length of the header  4 bytes, little endian
+//! "STRGSNP2"            8 bytes
+//! length of the header  4 bytes
 //! header                `Applied`, by `format`
-//! rows                  each: lengths of key and value (4 bytes each, little endian), key, value; sorted
+//! blocks                each: its length (4 bytes), and a block of rows as the database stores it; sorted
+//! length of all blocks  8 bytes
 //! SHA-256               32 bytes, of everything before
 //! ```
 //!
-//! The header has the number of rows and bytes, so the length of a file is known from its beginning. It also
-//! has the digest of the rows, so that a file is checked against the state that it was made from, and not
+//! Lengths are little endian. The [blocks](crate::block) are copied from the database and back into one, without being packed
+//! again. The header has the digest of the rows, so that a file is checked against the state that it was made from, and not
 //! only against itself.
 //!
 //! A snapshot is durable before anything relies on it: written under a temporary name, fsynced, renamed, the
@@ -21,6 +22,7 @@ mod file;
 mod receive;
 mod replace;
 mod rows;
+mod unpacked;
 pub mod write;
 
 use std::path::{Path, PathBuf};
@@ -39,12 +41,10 @@ use super::directory::free_bytes;
 use super::files::{create_dir, entries, sync_dir, unless_gone};
 use super::{StoreError, removal};
 
-const MAGIC: &[u8; 8] = b"STRGSNAP";
+const MAGIC: &[u8; 8] = b"STRGSNP2";
 const HASH_BYTES: u64 = 32;
 /// Longest header: a membership and sixteen digests.
 const HEADER_MAX_BYTES: usize = 1024 * 1024;
-/// Longest key of a row. A volume path and an id are far shorter.
-const KEY_MAX_BYTES: usize = 4_096;
 const BUFFER_BYTES: usize = 1024 * 1024;
 const EXTENSION: &str = ".snapshot";
 const TEMPORARY: &str = ".tmp";

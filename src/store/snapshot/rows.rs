@@ -1,34 +1,25 @@
 //! Reads the state in a snapshot file without loading it into a database.
 
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use strongroom_rows::terms::INDEX;
 use strongroom_rows::{StateError, Tables};
 
 use super::SnapshotFile;
-use super::file::damaged;
 use crate::StoreError;
 use crate::database::ShortKey;
 use crate::index::{Index, IndexBuilder};
 use crate::view::{PrefixRange, short_key};
 
-/// Bytes of rows from one key of the index to the next. The index takes some 3 MiB for each GiB of the file.
-const BLOCK_BYTES: usize = 32 * 1024;
-
 /// The rows of a snapshot file, which was checked completely.
 pub struct SnapshotRows {
     file: SnapshotFile,
-    blocks: Vec<FileBlock>,
+    /// The first key of each block, and its place in the file.
+    blocks: Vec<(Box<[u8]>, Range<u64>)>,
     /// The number of rows, by the number of their table.
     counts: Vec<u64>,
     index: Index,
-}
-
-struct FileBlock {
-    first_key: Bytes,
-    offset: u64,
-    length: usize,
 }
 
 impl SnapshotRows {
@@ -37,24 +28,17 @@ impl SnapshotRows {
     /// # Errors
     /// [`StoreError::Snapshot`] if it is damaged; [`StoreError::Io`].
     pub fn open(file: SnapshotFile) -> Result<Self, StoreError> {
-        let (mut blocks, mut counts) = (Vec::<FileBlock>::new(), vec![0; 256]);
-        let (mut offset, mut last_key) = (file.rows_offset(), Bytes::new());
-        let mut index = IndexBuilder::default();
-        file.read_rows(|key, value| {
-            if key <= last_key {
-                return Err(damaged(file.path(), "its records are out of order"));
+        let (mut blocks, mut counts, mut index) = (Vec::new(), vec![0; 256], IndexBuilder::default());
+        file.read_blocks(|place, block, _| {
+            let rows = block.rows()?;
+            for (key, value) in &rows {
+                counts[usize::from(key[0])] += 1;
+                index.add(key, value);
             }
-            counts[usize::from(key[0])] += 1;
-            index.add(&key, &value);
-            let length = 8 + key.len() + value.len();
-            match blocks.last_mut().filter(|block| block.length < BLOCK_BYTES) {
-                Some(block) => block.length += length,
-                None => blocks.push(FileBlock { first_key: key.clone(), offset, length }),
-            }
-            (offset, last_key) = (offset + length as u64, key);
+            blocks.extend(rows.first().map(|(key, _)| (Box::from(*key), place)));
             Ok(())
         })?;
-        Ok(Self { file, blocks, counts, index: index.finish() })
+        Ok(Self { file, blocks, counts, index: index.finish(0) })
     }
 
     /// The number of rows in `table`.
@@ -72,15 +56,10 @@ impl SnapshotRows {
     fn read(&self, range: &PrefixRange, limit: usize) -> Result<Vec<Bytes>, StateError> {
         let from = (range.lower.as_ref().map(ShortKey::as_slice), Bound::<&[u8]>::Unbounded);
         let has_begun = |key: &[u8]| RangeBounds::<[u8]>::contains(&from, key);
-        let first = self.blocks.partition_point(|block| !has_begun(&block.first_key)).saturating_sub(1);
-        let (path, mut rows) = (self.file.path(), Vec::new());
-        for block in &self.blocks[first..] {
-            let block =
-                self.file.read_at(block.offset, block.length).map_err(StoreError::io("reading", path))?;
-            let mut rest = &block[..];
-            while !rest.is_empty() {
-                let (key, value) = next_row(&mut rest)
-                    .ok_or_else(|| damaged(path, "the file was modified while it was being read"))?;
+        let first = self.blocks.partition_point(|(key, _)| !has_begun(key)).saturating_sub(1);
+        let mut rows = Vec::new();
+        for (_, place) in &self.blocks[first..] {
+            for (key, value) in self.file.block_at(place)?.rows()? {
                 if rows.len() == limit || *key >= *range.end {
                     return Ok(rows);
                 }
@@ -115,11 +94,6 @@ impl Tables for SnapshotRows {
     }
 }
 
-fn next_row<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let (key, value) = (rest.try_get_u32_le().ok()?, rest.try_get_u32_le().ok()?);
-    Some((rest.split_off(..key as usize)?, rest.split_off(..value as usize)?))
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -144,7 +118,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = Snapshots::open(dir.path()).unwrap().write(&applied, rows.into_iter()).unwrap();
         let file = SnapshotRows::open(file).unwrap();
-        assert_eq!((file.blocks.len(), file.count(TABLE)), (4, 59));
+        assert_eq!((file.blocks.len(), file.count(TABLE)), (20, 59));
         for key in (0..122).map(key_of) {
             for key in [&key[..], &key[..3]] {
                 assert_eq!(file.get(TABLE, key).unwrap().as_ref(), state.get(key));

@@ -10,8 +10,11 @@ use strongroom_values::mutation::Mutation;
 use super::{BUFFER_BYTES, MAGIC, SnapshotFile, Snapshots};
 use crate::StoreError;
 use crate::applied::Applied;
+use crate::block::{BLOCK_MAX_BYTES, Packer};
+use crate::database::StoredBlock;
 use crate::files::create_file;
 use crate::format;
+use crate::scan::Row;
 
 /// Bytes after which the file is synced. A single sync at the end of a gigabyte would delay the fsyncs of the
 /// log, which share the journal of the file system, by about a second.
@@ -27,38 +30,88 @@ impl Snapshots {
     pub(crate) fn write(
         &self,
         applied: &Applied,
-        rows: impl Iterator<Item = Result<(Bytes, Bytes), StoreError>>,
+        rows: impl Iterator<Item = Result<Row, StoreError>>,
+    ) -> Result<SnapshotFile, StoreError> {
+        self.copy(applied, rows.map(|row| Ok((row?, None))))
+    }
+
+    /// As [`Snapshots::write`]. A row may come with the block that begins with it, which is then copied instead of its rows.
+    pub(crate) fn copy(
+        &self,
+        applied: &Applied,
+        rows: impl Iterator<Item = Result<(Row, Option<StoredBlock>), StoreError>>,
     ) -> Result<SnapshotFile, StoreError> {
         let path = self.temporary();
-        write_file(&path.0, applied, rows)?;
+        let (mut file, mut counted, mut copied_to) =
+            (BlockWriter::create(&path.0, applied)?, Applied::default(), Bytes::new());
+        for row in rows {
+            let (row, block) = row?;
+            // The log is purged on the strength of this file, so it must not lack a page that sled has silently lost.
+            counted.change(&row.0, None, Some(&row.1));
+            if let Some(StoredBlock { keys, packed }) = block {
+                file.end_block()?;
+                file.write_block(&packed)?;
+                copied_to = keys.into_inner().1;
+            } else if row.0 > copied_to {
+                file.add(row)?;
+            }
+        }
+        if !applied.describes(&counted) {
+            let reason = "its contents did not match its checksum while it was being copied".to_owned();
+            return Err(StoreError::Damaged(reason));
+        }
+        file.finish()?;
         self.adopt(SnapshotFile::open_temporary(path)?)
     }
 }
 
-fn write_file(
-    path: &Path,
-    applied: &Applied,
-    rows: impl Iterator<Item = Result<(Bytes, Bytes), StoreError>>,
-) -> Result<(), StoreError> {
-    let mut file = HashedFile::create(path)?;
-    let header = format::encode(applied);
-    file.write(MAGIC)?;
-    file.write_length(header.len())?;
-    file.write(&header)?;
-    let mut counted = Applied::default();
-    for row in rows {
-        let (key, value) = row?;
-        counted.change(&key, None, Some(&value));
-        file.write_length(key.len())?;
-        file.write_length(value.len())?;
-        file.write(&key)?;
-        file.write(&value)?;
+/// A snapshot file while it is written.
+struct BlockWriter {
+    file: HashedFile,
+    /// Of the blocks so far, with their lengths.
+    written_bytes: u64,
+    packer: Packer,
+    /// The rows of the next block.
+    rows: Vec<Row>,
+    row_bytes: usize,
+}
+
+impl BlockWriter {
+    fn create(path: &Path, applied: &Applied) -> Result<Self, StoreError> {
+        let (mut file, header) = (HashedFile::create(path)?, format::encode(applied));
+        file.write(MAGIC)?;
+        file.write_length(header.len())?;
+        file.write(&header)?;
+        Ok(Self { file, written_bytes: 0, packer: Packer::default(), rows: Vec::new(), row_bytes: 0 })
     }
-    if !applied.describes(&counted) {
-        let reason = "its contents did not match its checksum while it was being copied".to_owned();
-        return Err(StoreError::Damaged(reason));
+
+    fn add(&mut self, row: Row) -> Result<(), StoreError> {
+        self.row_bytes += row.0.len() + row.1.len();
+        self.rows.push(row);
+        if self.row_bytes < BLOCK_MAX_BYTES { Ok(()) } else { self.end_block() }
     }
-    file.finish()
+
+    fn end_block(&mut self) -> Result<(), StoreError> {
+        if self.rows.is_empty() {
+            return Ok(());
+        }
+        let packed = self.packer.pack_one(&self.rows);
+        self.rows.clear();
+        self.row_bytes = 0;
+        self.write_block(&packed)
+    }
+
+    fn write_block(&mut self, packed: &[u8]) -> Result<(), StoreError> {
+        self.written_bytes += (size_of::<u32>() + packed.len()) as u64;
+        self.file.write_length(packed.len())?;
+        self.file.write(packed)
+    }
+
+    fn finish(mut self) -> Result<(), StoreError> {
+        self.end_block()?;
+        self.file.write(&self.written_bytes.to_le_bytes())?;
+        self.file.finish()
+    }
 }
 
 /// A file that ends in the SHA-256 of its content.
