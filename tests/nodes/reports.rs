@@ -270,6 +270,33 @@ async fn reports_from_the_kept_census_equal_those_of_a_pass_also_after_a_restart
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_kill_the_census_reads_only_the_computers_that_have_changed_since_it_was_saved() {
+    const SAVED: u64 = 2_100;
+    let mut test = one_node().await;
+    let (importer, all) = (
+        test.cluster.client_within("importer", &[1], UPLOAD_TIMEOUT).expect("a client"),
+        documents(SAVED + 3),
+    );
+    let (first, later) = all.split_at(SAVED as usize);
+    assert_all_taken(&importer.put_compliance_many(first).await.expect("taken"), SAVED);
+    let saved = test.cluster.layout().node(1).expect("a node").data_path().join("census");
+    wait_until(|| saved.exists()).await;
+    importer.put_compliance_many(later).await.expect("taken");
+    test.cluster.kill(1).await.expect("killed");
+    test.cluster.start(1).await.expect("comes back");
+    let resumed = || {
+        test.log_lines(1).into_iter().find(|line| line.to_string().contains("the saved census is brought"))
+    };
+    wait_until(|| resumed().is_some()).await;
+    let line = resumed().expect("it was logged");
+    assert!(line["machines"].as_u64().is_some_and(|machines| (3..100).contains(&machines)), "{line}");
+    let client = test.client("officer", &[1]);
+    let (header, kept) = whole(&client, &details()).await;
+    let (_, fresh) = whole(&client, &ReportRequest { at_ms: Some(header.at_ms), ..details() }).await;
+    assert!(kept.len() as u64 == SAVED + 3 && kept == fresh);
+}
+
 /// A stream of uploads that is left open.
 async fn open_stream(
     test: &TestCluster,

@@ -60,7 +60,7 @@ pub struct ModeSubject {
     /// Whether it is retired.
     pub is_retired: bool,
     /// It has no OU yet, a later import may give it one, and its agent may have a drive to encrypt.
-    may_wait: bool,
+    pub(crate) may_wait: bool,
 }
 
 impl ModeSubject {
@@ -193,10 +193,21 @@ impl CompliancePolicy {
 
     /// The mode of a computer.
     pub fn decide(&self, subject: &ModeSubject) -> ModeDecision {
-        let groups = self.groups_of(&subject.targets);
-        let settings = self.settings_in(&groups);
-        let followed = deciding_group(&groups)
-            .or(groups.first().copied().filter(|first| self.own_mode(first).is_some()));
+        self.decide_among(&self.groups_of(&subject.targets), subject.may_wait)
+    }
+
+    /// The mode of a computer that is in exactly the groups with these `names`.
+    pub(crate) fn decide_in(&self, names: &[String], may_wait: bool) -> ModeDecision {
+        self.decide_among(
+            &Vec::from_iter(self.groups.iter().filter(|own| names.contains(&own.group))),
+            may_wait,
+        )
+    }
+
+    fn decide_among(&self, groups: &[&GroupSettings], may_wait: bool) -> ModeDecision {
+        let settings = self.settings_in(groups);
+        let followed =
+            deciding_group(groups).or(groups.first().copied().filter(|first| self.own_mode(first).is_some()));
         let would_differ = |added: &&GroupSettings| {
             let is_member =
                 |own: &&GroupSettings| groups.iter().chain([added]).any(|other| other.group == own.group);
@@ -204,7 +215,7 @@ impl CompliancePolicy {
         };
         let (mode, required) = (settings.0, settings.1.required);
         let awaited = (self.groups.iter())
-            .filter(|own| mode.encrypts() && subject.may_wait && own.depends_on_units())
+            .filter(|own| mode.encrypts() && may_wait && own.depends_on_units())
             .find(would_differ);
         ModeDecision {
             mode,

@@ -10,6 +10,7 @@
 //! | [`record`] | how a row becomes bytes, and how its type may grow |
 //! | `typed` | reading and writing rows of a type |
 //! | [`numbers`] | how the rows of a computer are stored under its number |
+//! | [`ahead`] | reads computers in the order of those numbers |
 //! | [`terms`] | finds computers by their keys, users and other names |
 //! | [`features`] | the feature level: which row formats every member can read |
 //! | `cache` | decoded rows, for the length of one log entry or request |
@@ -17,6 +18,7 @@
 //! | [`keyed`] | rows that do not hold their own keys |
 //! | `memory` | a state in memory, for tests |
 
+pub mod ahead;
 pub mod cache;
 pub mod decision;
 pub mod features;

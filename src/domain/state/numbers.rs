@@ -22,7 +22,7 @@ use super::rows::ONLY_ROW;
 use super::terms::{Hit, TermKind};
 use super::{Encode, Rows, State, StateError, Table, Visibility, record};
 
-type Key = SmallVec<u8, 64>;
+pub(super) type Key = SmallVec<u8, 64>;
 
 impl<T: Tables> Rows for T {
     fn value(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
@@ -102,11 +102,6 @@ impl Numbering {
 /// The name in a row of [`Table::Numbered`].
 pub fn name_in_row(value: &[u8]) -> Option<&[u8]> {
     terms::of(value).next().and_then(name_in_term)
-}
-
-/// The name in an entry of the index, if it is the entry of a name.
-pub fn name_in_entry(entry: &[u8]) -> Option<&[u8]> {
-    name_in_term(entry.split_last_chunk::<{ size_of::<Number>() }>()?.0)
 }
 
 /// The name that has `number`.
@@ -231,17 +226,30 @@ fn remove(tables: &mut dyn TablesMut, table: Table, key: &[u8]) -> Result<(), St
     Ok(())
 }
 
-fn number_of(tables: &dyn Tables, name: &[u8]) -> Result<Option<Number>, StateError> {
+/// The number of the computer `name`, if it has one.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn number_of(tables: &dyn Tables, name: &[u8]) -> Result<Option<Number>, StateError> {
     tables.number(&name_term(name))
+}
+
+/// The last number that was given. The first is 1.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn last_number(tables: &dyn Tables) -> Result<u32, StateError> {
+    let Some(last) = tables.get(Table::LastNumber as u8, ONLY_ROW)? else { return Ok(0) };
+    let last =
+        last.first_chunk().ok_or_else(|| StateError("the number of the last computer is damaged".into()))?;
+    Ok(u32::from_be_bytes(*last))
 }
 
 fn number_or_next(tables: &mut dyn TablesMut, name: &[u8]) -> Result<Number, StateError> {
     if let Some(number) = number_of(tables, name)? {
         return Ok(number);
     }
-    let last = tables.get(Table::LastNumber as u8, ONLY_ROW)?;
-    let last = last.map_or(Some(0), |last| last.first_chunk().copied().map(u32::from_be_bytes));
-    let next = last.and_then(|last| last.checked_add(1)).map(u32::to_be_bytes);
+    let next = last_number(tables)?.checked_add(1).map(u32::to_be_bytes);
     let next = next.ok_or_else(|| StateError("no number is left for a new computer".into()))?;
     tables.set(Table::LastNumber as u8, ONLY_ROW, &|bytes| bytes.extend(next));
     tables.set(Table::Numbered as u8, &next, &|bytes| bytes.extend(name_row(name)));
@@ -254,7 +262,7 @@ fn name_row(name: &[u8]) -> Vec<u8> {
     row
 }
 
-fn name_term(name: &[u8]) -> Key {
+pub(super) fn name_term(name: &[u8]) -> Key {
     joined(&[&[TermKind::Name as u8], name, &[0]])
 }
 

@@ -1,6 +1,8 @@
 //! A replica in memory, and the commands that many tests begin with. Other crates get it with the feature `testing`.
 #![allow(missing_docs, clippy::unwrap_used, reason = "only tests use it")]
 
+pub mod numbered;
+
 use std::cell::Cell;
 
 use aws_lc_rs::digest::{SHA256, digest};

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `any_event` | reads the event of any topic |
 //! | `query`, `whereabouts` | read the trail in pages, and follow a key that has moved |
+//! | `index` | finds the parts of the trail that may name a computer or a person |
 //! | `context` | the approver of a reveal, and the policy before a change |
 //! | `evidence` | the counts and lists of a report for a period |
 //! | `key_requests` | recent requests for keys, and what became of them |
@@ -14,6 +15,7 @@ pub mod context;
 mod events;
 pub mod evidence;
 pub mod expiry;
+pub mod index;
 pub mod key_requests;
 pub mod query;
 pub(crate) mod whereabouts;

@@ -3,14 +3,22 @@
 //! A record names the machine that had the key at that moment. If reports went by that alone, a person could move a key to their
 //! own computer, look at it, and move it back unseen.
 
+use std::collections::BTreeSet;
+
 use strongroom_values::ids::{KeyId, MachineId};
+use strongroom_values::typed::lower;
 
 use crate::computers::names::find_by_name;
 use crate::computers::{self, recent_keys_of};
 use crate::keys::KeyRecord;
 use crate::keys::past::KeyPast;
 use crate::keys::sources::{KeySources, SecretRecord};
+use crate::state::RowsExt as _;
+use crate::state::keyed::Keyed;
 use crate::state::{Rows, StateError};
+
+/// Pasts of keys that are read at once.
+const PAGE_PASTS: usize = 1_024;
 
 /// The machines that have or have had the key `id`, which a record places on the machine `named`. One that was renamed or
 /// merged is there with both ids. This reads three rows for a key that has never moved.
@@ -30,6 +38,48 @@ pub(crate) fn machines_of_key(
         }
     }
     Ok(machines)
+}
+
+/// The reverse of [`machines_of_key`]: each request that it relates to some machines has one of these names or keys.
+pub(crate) struct Whereabouts {
+    /// In lower case.
+    pub names: BTreeSet<String>,
+    pub keys: BTreeSet<KeyId>,
+}
+
+impl Whereabouts {
+    /// Those of the machines with these `ids`, in any case. This reads the pasts of all keys that have one.
+    pub fn of(rows: &dyn Rows, ids: &[String]) -> Result<Self, StateError> {
+        let (mut names, mut keys) = (BTreeSet::from_iter(ids.iter().map(|id| lower(id))), Vec::new());
+        let mut known = Vec::from_iter(ids.iter().filter_map(|id| MachineId::try_from(id.clone()).ok()));
+        for name in ids.iter().filter_map(|id| MachineId::called(id).ok()) {
+            known.extend(
+                find_by_name(rows, &name)?.into_iter().filter(|id| !known.contains(id)).collect::<Vec<_>>(),
+            );
+        }
+        for id in &known {
+            let Some(computer) = computers::machine(rows, id)? else { continue };
+            names.extend(computer.access.former_ids.iter().map(|id| lower(id.as_str())));
+            keys.extend(computers::keys::stored::first_keys_of(rows, id, usize::MAX)?);
+        }
+        let mut after = None;
+        while let page = rows.rows::<Keyed<KeyPast>>(&[], after.as_deref(), PAGE_PASTS)?
+            && let Some(last) = page.last()
+        {
+            for past in
+                page.iter().filter(|past| past.machines.iter().any(|id| names.contains(&lower(id.as_str()))))
+            {
+                let id = uuid::Uuid::from_slice(&past.key).map_err(|error| StateError(error.into()))?;
+                keys.extend(computers::key(rows, KeyId(id))?);
+            }
+            after = Some(last.key.clone());
+        }
+        let mut ids = BTreeSet::from_iter(keys.iter().map(|key| key.id));
+        for key in keys {
+            ids.extend(SecretRecord::read(rows, key.fingerprint)?.former_ids);
+        }
+        Ok(Self { names, keys: ids })
+    }
 }
 
 /// The keys that have the id `id`, or had it before a correction gave them another.

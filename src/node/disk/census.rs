@@ -1,7 +1,7 @@
-//! The saved [census](strongroom_domain::reports::kept). A node shows it after a start, until it has counted again. Nothing
-//! depends on it: a file of another release or cluster, or a damaged one, is not read.
+//! The saved [census](strongroom_domain::reports::kept). After a start, a node judges only the machines that have
+//! changed since. A file of another release or cluster, or a damaged one, is not read: the node then counts all machines.
 //!
-//! It has records by [`format`](mod@format), each behind its length: what wrote it, the census, its segments. Then comes a
+//! It has records by [`format`](mod@format), each behind its length: what wrote it, the keeper, its segments. Then comes a
 //! length of 0, and the SHA-256 of all that.
 
 use std::fs::{self, File};
@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
-use strongroom_domain::reports::kept::KeptCensus;
+use strongroom_domain::reports::kept::CensusKeeper;
+use strongroom_store::changed::Bookmark;
 use strongroom_store::directory::free_bytes;
 use strongroom_store::snapshot::write::HashedFile;
 use strongroom_store::spool::SpoolLimits;
@@ -19,7 +20,10 @@ use strongroom_store::{StoreError, format};
 use strongroom_values::ids::ClusterId;
 
 /// Tells apart the builds of one version whose censuses differ.
-const LAYOUT: u32 = 2;
+const LAYOUT: u32 = 3;
+
+/// A keeper, and the state up to which it has been told of the changes.
+pub type SavedCensus = (CensusKeeper, Bookmark);
 
 /// The file of a data directory.
 #[derive(Debug, Clone)]
@@ -30,7 +34,7 @@ impl CensusFile {
     ///
     /// # Errors
     /// [`StoreError::SpoolFull`] if the log needs the disk more; [`StoreError::Io`].
-    pub fn save(&self, cluster: ClusterId, census: &KeptCensus) -> Result<(), StoreError> {
+    pub fn save(&self, cluster: ClusterId, census: &SavedCensus) -> Result<(), StoreError> {
         let (path, unfinished) = (&self.0, self.unfinished());
         let save = || {
             if free_bytes(path.parent().unwrap_or(path))? < SpoolLimits::default().free_min_bytes {
@@ -52,7 +56,7 @@ impl CensusFile {
     ///
     /// # Errors
     /// If there is none that this release can read.
-    pub fn load(&self, cluster: ClusterId) -> io::Result<KeptCensus> {
+    pub fn load(&self, cluster: ClusterId) -> io::Result<SavedCensus> {
         drop(fs::remove_file(self.unfinished()));
         let mut records = Records { file: BufReader::new(File::open(&self.0)?), hash: Context::new(&SHA256) };
         if records.next()? != Some(writer(cluster)) {
@@ -60,9 +64,10 @@ impl CensusFile {
                 "the saved report index is from another release or cluster, so it will be rebuilt",
             ));
         }
-        let mut census: KeptCensus = records.next()?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let (keeper, bookmark): SavedCensus = records.next()?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let mut segments = Vec::new();
         while let Some(segment) = records.next()? {
-            census.segments.push(Arc::new(segment));
+            segments.push(Arc::new(segment));
         }
         let mut hash = [0; 32];
         records.file.read_exact(&mut hash)?;
@@ -71,7 +76,7 @@ impl CensusFile {
                 "the saved report index has a wrong checksum, so it will be rebuilt",
             ));
         }
-        Ok(census)
+        Ok((keeper.resume(segments), bookmark))
     }
 }
 
@@ -79,9 +84,10 @@ fn writer(cluster: ClusterId) -> (String, ClusterId) {
     (format!("{}, layout {LAYOUT}", env!("CARGO_PKG_VERSION")), cluster)
 }
 
-fn write(path: &Path, cluster: ClusterId, census: &KeptCensus) -> Result<(), StoreError> {
+fn write(path: &Path, cluster: ClusterId, census: &SavedCensus) -> Result<(), StoreError> {
     let mut file = HashedFile::create(path)?;
-    let segments = census.segments.iter().map(|segment| format::encode(&*segment.without_patches()));
+    let segments =
+        census.0.census().segments.iter().map(|segment| format::encode(&*segment.without_former_names()));
     for record in [format::encode(&writer(cluster)), format::encode(census)].into_iter().chain(segments) {
         file.write_length(record.len())?;
         file.write(&record)?;
@@ -111,9 +117,9 @@ mod tests {
     use strongroom_domain::computers::Computer;
     use strongroom_domain::reports::MachineFilter;
     use strongroom_domain::reports::census::LineOrder;
-    use strongroom_domain::reports::kept::CensusKeeper;
+    use strongroom_domain::reports::kept::KeptCensus;
     use strongroom_domain::state::StateExt as _;
-    use strongroom_domain::state::memory::Memory;
+    use strongroom_domain::testing::numbered::Numbered;
     use strongroom_values::ids::{LogPosition, Timestamp};
     use uuid::Uuid;
 
@@ -121,15 +127,15 @@ mod tests {
 
     #[test]
     fn a_census_comes_back_only_whole_and_for_its_cluster() {
-        let (mut state, mut keeper, now) = (Memory::new(), CensusKeeper::default(), Timestamp(9));
+        let (mut state, mut keeper, now) = (Numbered::default(), CensusKeeper::default(), Timestamp(9));
         state.put(&Computer::first_heard_of("PC-1".parse().unwrap(), now));
         keeper.step(&state, LogPosition { term: 1, index: 7 }, now).unwrap();
         let (dir, [own, other]) =
             (tempfile::tempdir().unwrap(), [1, 2].map(|n| ClusterId(Uuid::from_u128(n))));
         let file = CensusFile(dir.path().join("census"));
-        file.save(own, keeper.census()).unwrap();
+        file.save(own, &(keeper.clone(), Bookmark::default())).unwrap();
 
-        let loaded = file.load(own).unwrap();
+        let loaded = file.load(own).unwrap().0.census().clone();
         let any = MachineFilter::default();
         let page = |census: &KeptCensus| census.select(None, &Scope::ALL, &any).page(LineOrder::Name, &[], 9);
         assert_eq!(

@@ -30,6 +30,7 @@ pub(super) fn start_for_clients(service: &Service, checks: &Arc<Checks>) {
     checks.start(service, &duties);
     duties.start("device-ca", service.clone().accept_devices());
     duties.start_optional("census", service, Service::keep_census);
+    duties.start_optional("audit-index", service, Service::keep_trail_index);
     duties.start("backups", service.backups.clone().run());
     service.notifier.start(&service.node, &service.draining);
 }

@@ -381,6 +381,7 @@ impl Server {
             backups: BackupKeeper::new(&node, &tls, config),
             notifier: Notifier::new(config),
             censuses: Censuses::default(),
+            trail_index: Default::default(),
             followed_chain: Arc::default(),
             waiting_exemptions: Arc::default(),
             gate: Gate::new(node.options().metrics.shed.clone()),

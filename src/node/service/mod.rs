@@ -123,6 +123,8 @@ pub struct Service {
     pub notifier: Notifier,
     /// The figures, the list and the names of the fleet.
     pub censuses: report::census::Censuses,
+    /// The index of the audit trail.
+    pub trail_index: audit::index::SharedTrailIndex,
     /// How far the audit chain is known to hold.
     pub followed_chain: chain::FollowedChain,
     /// The requests for exemptions that wait.

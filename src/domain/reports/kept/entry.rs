@@ -53,6 +53,8 @@ pub(super) const TEXT_KINDS: usize = 6;
 /// A machine in a segment.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry<'a> {
+    /// Its [number](crate::state::numbers); 0 if that is not known.
+    pub number: u32,
     pub mark: Mark,
     /// Its groups, by their number in the totals.
     pub combination: u16,
@@ -69,6 +71,7 @@ impl<'a> Entry<'a> {
 
 /// A machine that was just judged.
 pub(super) struct NewEntry {
+    number: u32,
     mark: Mark,
     pub groups: Vec<String>,
     /// When it may last have joined or left a group.
@@ -115,8 +118,11 @@ impl NewEntry {
         texts[TextKind::Times as usize] = times(bundle, query.at, rules);
         let stage = judged.as_ref().and_then(migration::progress).map(|progress| progress.stage);
         let conditions = Condition::ALL.into_iter().filter(|own| !query.as_of && own.holds_for(bundle));
+        let may_wait =
+            judged.is_some() && rules.present.policy.depends_on_units() && bundle.mode_subject().may_wait;
         let entry = Self {
-            mark: mark_of(judged.as_ref()).with_stage(stage).with_conditions(conditions),
+            number: 0,
+            mark: mark_of(judged.as_ref()).with_stage(stage).with_conditions(conditions).with_wait(may_wait),
             groups,
             moved_at: bundle.past.moved_at().filter(|_| rules.present.has_groups()),
             reported_at,
@@ -125,9 +131,13 @@ impl NewEntry {
         Some((entry, judged))
     }
 
+    pub fn with_number(self, number: u32) -> Self {
+        Self { number, ..self }
+    }
+
     pub fn in_combination(&self, combination: u16) -> Entry<'_> {
-        let Self { mark, reported_at, .. } = *self;
-        Entry { mark, combination, reported_at, texts: self.texts.each_ref().map(Vec::as_slice) }
+        let Self { number, mark, reported_at, .. } = *self;
+        Entry { number, mark, combination, reported_at, texts: self.texts.each_ref().map(Vec::as_slice) }
     }
 }
 

@@ -16,8 +16,10 @@ const FIRST_REASON: usize = FIRST_STATUS + Status::ALL.len();
 const FIRST_STAGE: u64 = 1 << (FIRST_REASON + ReasonKind::ALL.len());
 /// The first of the bits for conditions. They are known only for the present, and are the only bits of a retired machine.
 const FIRST_CONDITION: u64 = FIRST_STAGE << MigrationStage::ALL.len();
+/// Its agent may have to wait for its OU.
+const MAY_WAIT: u64 = FIRST_CONDITION << Condition::ALL.len();
 const ANY_STATUS: u64 = ((1 << Status::ALL.len()) - 1) << FIRST_STATUS;
-const _: () = assert!(FIRST_CONDITION.leading_zeros() as usize >= Condition::ALL.len());
+const _: () = assert!(FIRST_CONDITION.leading_zeros() as usize > Condition::ALL.len());
 
 /// The lowest bits are the findings, the most urgent first. The default is the mark of a machine that does not count.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,6 +46,14 @@ impl Mark {
 
     pub fn has_condition(self, condition: Condition) -> bool {
         self.0 & condition_bit(condition) != 0
+    }
+
+    pub fn with_wait(self, may_wait: bool) -> Self {
+        Self(self.0 | if may_wait { MAY_WAIT } else { 0 })
+    }
+
+    pub fn may_wait(self) -> bool {
+        self.0 & MAY_WAIT != 0
     }
 
     /// A mark with the bits of all these.

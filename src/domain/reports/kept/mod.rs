@@ -15,6 +15,7 @@
 //! | `select`, `list`, `rows` | filters; pages in any order; reports |
 //! | `details` | models and the errors of agents |
 //! | `migration` | the machines at each stage of a migration |
+//! | `modes` | the machines in each group, and the modes of their agents |
 //! | `changes`, `keeper` | the rows that have changed; the steps that update the census |
 
 mod bloom;
@@ -25,6 +26,7 @@ mod keeper;
 mod list;
 pub(crate) mod mark;
 mod migration;
+mod modes;
 pub(crate) mod names;
 pub mod needle;
 mod recheck_times;
@@ -34,7 +36,6 @@ mod select;
 mod totals;
 
 use std::collections::BTreeMap;
-use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use memchr::memmem::Finder;
@@ -47,6 +48,7 @@ pub use self::details::{DetailCounts, DetailFilter};
 use self::entry::{Day, Entry, KEPT_DAYS, NewEntry, TextKind, day_of, end_of};
 pub use self::keeper::{CensusKeeper, STEP_MACHINES};
 pub use self::list::ListPage;
+pub use self::modes::ModeCounts;
 use self::needle::{Field, Needle};
 pub use self::rows::KeptRows;
 pub use self::segment::Segment;
@@ -62,7 +64,7 @@ use crate::computers::reported::StateAt;
 use crate::reports::{Bundle, Condition};
 use crate::state::{Rows, StateError};
 
-/// Most machines in a segment. Every few changes, its texts are packed again.
+/// A segment with more machines is split when it is next packed.
 const SEGMENT_MACHINES_MAX: usize = 128;
 
 /// A census. A clone shares its segments, and is not affected by later changes. The segments are saved one by one, and not
@@ -78,10 +80,11 @@ pub struct KeptCensus {
     pub is_current: bool,
     /// It has been current at least once. Until then it lacks machines.
     pub is_whole: bool,
+    /// All machines are being counted again. Until that ends, some may be judged by former rules.
+    pub is_recounted: bool,
     #[serde(skip)]
     rules: Arc<ReportRules>,
     /// When a machine may last have joined or left a group.
-    #[serde(skip)]
     moved_at: Option<Timestamp>,
     totals: Totals,
     /// No machine must be judged again before this time.
@@ -109,7 +112,7 @@ impl KeptCensus {
             let entry = |bundle: Bundle| {
                 (bundle.machine.id.row_key(), NewEntry::listed(&bundle, query, &census.rules))
             };
-            let step: BTreeMap<_, _> = bundles
+            let step: Vec<_> = bundles
                 .by_ref()
                 .take(STEP_MACHINES)
                 .map(|bundle| bundle.map(entry))
@@ -117,7 +120,7 @@ impl KeptCensus {
             if step.is_empty() {
                 return Ok(census);
             }
-            census.replace(step);
+            census.replace(step.into_iter().filter_map(|(id, entry)| Some((id, entry?))).collect());
         }
     }
 
@@ -188,23 +191,13 @@ impl KeptCensus {
         machines.filter(move |(_, mark)| mark.has_condition(condition)).map(|(id, _)| id)
     }
 
-    /// The row keys of the machines after `after`, up to `end`.
-    fn ids(&self, after: &[u8], end: Bound<&[u8]>) -> Vec<Vec<u8>> {
-        let is_before = |id: &[u8], after| RangeBounds::<[u8]>::contains(&(after, end), id);
-        let segments = self.segments.iter().skip(self.place_of(after));
-        let ids = segments
-            .take_while(|segment| is_before(segment.first(), Bound::Unbounded))
-            .flat_map(|segment| segment.ids());
-        ids.filter(|id| is_before(id, Bound::Excluded(after))).collect()
-    }
-
-    /// The row keys of up to `most` machines that must be judged again by `now`.
-    fn due(&mut self, now: Timestamp, most: usize) -> Vec<Vec<u8>> {
+    /// The numbers of the machines that must be judged again by `now`.
+    fn due(&mut self, now: Timestamp) -> Vec<u32> {
         if now < self.due_at {
             return Vec::new();
         }
         self.due_at = self.segments.iter().map(|segment| segment.due_at).min().unwrap_or(Timestamp(u64::MAX));
-        self.segments.iter().flat_map(|segment| segment.due(now)).take(most).collect()
+        self.segments.iter().flat_map(|segment| segment.due(now)).collect()
     }
 
     /// The segment for a machine. The first one also takes the ids before it.
@@ -212,44 +205,67 @@ impl KeptCensus {
         self.segments.partition_point(|segment| segment.first() <= id).saturating_sub(1)
     }
 
-    /// Replaces the entries of machines, and removes the machines that have none.
-    fn replace(&mut self, mut changes: BTreeMap<Vec<u8>, Option<NewEntry>>) {
+    /// Adds or replaces the entries of machines.
+    fn replace(&mut self, mut changes: BTreeMap<Vec<u8>, NewEntry>) {
+        self.moved_at = self.moved_at.max(changes.values().filter_map(|new| new.moved_at).max());
         while let Some((last, _)) = changes.last_key_value() {
             let place = self.place_of(last);
             let own = changes
                 .split_off(self.segments.get(place).filter(|_| place > 0).map_or(&[][..], |old| old.first()));
-            self.moved_at = self.moved_at.max(own.values().flatten().filter_map(|new| new.moved_at).max());
-            let has_room =
-                |old: &&mut Arc<Segment>| old.has_room_for(own.len()) && own.values().all(Option::is_some);
-            if let Some(segment) = self.segments.get_mut(place).filter(has_room).map(Arc::make_mut) {
-                for new in own.values().flatten() {
-                    let entry = new.in_combination(self.totals.combination(&new.groups));
-                    self.totals.count(&entry, 1);
-                    segment.patch(&entry, |old| self.totals.count(old, -1));
-                }
-                self.due_at = self.due_at.min(segment.due_at);
+            let takes_patches = |old: &&mut Arc<Segment>| old.takes_patches(own.len());
+            let Some(segment) = self.segments.get_mut(place).filter(takes_patches).map(Arc::make_mut) else {
+                self.rebuild(place, own.values(), |_| false);
                 continue;
+            };
+            for new in own.values() {
+                let entry = new.in_combination(self.totals.combination(&new.groups));
+                self.totals.count(&entry, 1);
+                segment.patch(&entry, |old| self.totals.count(old, -1));
             }
-            let old = self.segments.get(place).cloned();
-            let opened = old.as_deref().map(Segment::open);
-            let mut entries: Vec<Entry<'_>> = opened.iter().flat_map(|opened| opened.entries()).collect();
-            for (id, new) in &own {
-                let found = entries.binary_search_by_key(&&id[..], Entry::id);
-                if let Ok(at) = found {
-                    self.totals.count(&entries.remove(at), -1);
-                }
-                if let Some(new) = new {
-                    let entry = new.in_combination(self.totals.combination(&new.groups));
-                    self.totals.count(&entry, 1);
-                    entries.insert(found.unwrap_or_else(|at| at), entry);
-                }
-            }
-            // Equal parts, so that a split leaves no segment nearly empty.
-            let size = entries.len().div_ceil(entries.len().div_ceil(SEGMENT_MACHINES_MAX).max(1)).max(1);
-            let new = entries.chunks(size).map(|entries| Arc::new(Segment::of(entries, opened.as_ref())));
-            let new: Vec<_> = new.inspect(|segment| self.due_at = self.due_at.min(segment.due_at)).collect();
-            self.segments.splice(place..place + usize::from(old.is_some()), new);
+            self.due_at = self.due_at.min(segment.due_at);
         }
+    }
+
+    /// Removes the machines whose numbers are gone, and returns how many they were.
+    fn remove(&mut self, is_gone: impl Fn(u32) -> bool) -> u64 {
+        let before = self.machines();
+        for place in (0..self.segments.len()).rev() {
+            if self.segments[place].numbers.iter().any(|number| is_gone(*number)) {
+                self.rebuild(place, [], &is_gone);
+            }
+        }
+        (before - self.machines()) as u64
+    }
+
+    /// Sets the number of every machine to 0.
+    fn forget_numbers(&mut self) {
+        self.segments.iter_mut().for_each(|segment| Arc::make_mut(segment).numbers.fill(0));
+    }
+
+    /// Makes the segment at `place` anew, with the `new` entries and without those whose numbers are gone.
+    fn rebuild<'a>(
+        &mut self,
+        place: usize,
+        new: impl IntoIterator<Item = &'a NewEntry>,
+        is_gone: impl Fn(u32) -> bool,
+    ) {
+        let old = self.segments.get(place).cloned();
+        let opened = old.as_deref().map(Segment::open);
+        let mut entries: Vec<Entry<'_>> = opened.iter().flat_map(|opened| opened.entries()).collect();
+        entries.extract_if(.., |entry| is_gone(entry.number)).for_each(|entry| self.totals.count(&entry, -1));
+        for new in new {
+            let entry = new.in_combination(self.totals.combination(&new.groups));
+            self.totals.count(&entry, 1);
+            match entries.binary_search_by_key(&entry.id(), Entry::id) {
+                Ok(at) => self.totals.count(&std::mem::replace(&mut entries[at], entry), -1),
+                Err(at) => entries.insert(at, entry),
+            }
+        }
+        // Equal parts, so that a split leaves no segment nearly empty.
+        let size = entries.len().div_ceil(entries.len().div_ceil(SEGMENT_MACHINES_MAX).max(1)).max(1);
+        let new = entries.chunks(size).map(|entries| Arc::new(Segment::of(entries)));
+        let new: Vec<_> = new.inspect(|segment| self.due_at = self.due_at.min(segment.due_at)).collect();
+        self.segments.splice(place..place + usize::from(old.is_some()), new);
     }
 }
 

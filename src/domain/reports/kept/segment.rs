@@ -18,7 +18,9 @@ use super::mark::Mark;
 use crate::reports::census::{LineOrder, name_key};
 
 /// Most patches of a segment. Each takes as much memory as five packed machines.
-const PATCHES_MAX: usize = 12;
+const PATCHES_MAX: usize = 16;
+/// The texts that have the names of a machine and of people.
+const NAMING: [TextKind; 3] = [TextKind::Identity, TextKind::Names, TextKind::Users];
 
 /// A part of a census. After a patch, its least and greatest values and its bits may cover more than its machines have.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -29,6 +31,7 @@ pub struct Segment {
     pub(super) name_keys: [Vec<u8>; 2],
     /// The least and the greatest rank in each [`LineOrder`], now.
     pub(super) ranks: [[u64; 2]; LineOrder::ALL.len()],
+    pub(super) numbers: Vec<u32>,
     pub(super) marks: Vec<Mark>,
     /// The bits of all its marks.
     pub(super) any_mark: Mark,
@@ -38,16 +41,17 @@ pub struct Segment {
     pub(super) due_at: Timestamp,
     pub(super) bloom: BloomFilter,
     packed: [Bytes; TEXT_KINDS],
-    /// In the order in which they were made. A segment is [packed](Self::without_patches) before it is saved.
-    #[serde(skip)]
+    /// In the order in which they were made.
     patches: Vec<Patch>,
+    /// A patch has replaced a name, which is still in the packed texts and in the filter.
+    has_former_names: bool,
     /// The models and errors of all its machines that count. Every page of the list shows their sums.
     #[serde(skip)]
     pub(super) detail_counts: OnceLock<SegmentCounts>,
 }
 
 /// The texts of a machine that was judged after its segment was packed.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 struct Patch {
     place: u8,
     /// The machine is inserted at that place, instead of replacing the one there.
@@ -63,83 +67,90 @@ pub(super) struct OpenSegment<'a> {
 }
 
 impl Segment {
-    /// A segment of at least one entry. It shares the columns that are the same in `old`.
-    pub(super) fn of(entries: &[Entry<'_>], old: Option<&OpenSegment<'_>>) -> Self {
+    /// A segment of at least one entry.
+    pub(super) fn of(entries: &[Entry<'_>]) -> Self {
         let texts: [Texts; TEXT_KINDS] =
             std::array::from_fn(|kind| Texts::of(entries.iter().map(|entry| entry.texts[kind])));
-        let is_same = |old: &&OpenSegment<'_>, kind: usize| {
-            old.segment.patches.is_empty() && old.texts[kind].0 == texts[kind].0
-        };
-        let same_in = |kind: usize| old.filter(|old| is_same(old, kind)).map(|old| old.segment);
-        let [identity, names, users] =
-            [TextKind::Identity, TextKind::Names, TextKind::Users].map(|kind| kind as usize);
-        let (name_keys, bloom) = match same_in(identity).and(same_in(names)).and(same_in(users)) {
-            Some(old) => (old.name_keys.clone(), old.bloom.clone()),
-            None => {
-                let cells: Vec<_> = texts[identity].iter().map(identity_cells).collect();
-                let keys: Vec<_> = cells.iter().map(|[id, ..]| name_key(id)).collect();
-                (
-                    [keys.iter().min(), keys.iter().max()].map(|key| key.cloned().unwrap_or_default()),
-                    BloomFilter::of(bits_of(&cells, texts[names].all(), texts[users].all())),
-                )
-            }
-        };
+        let [identity, names, users] = NAMING.map(|kind| &texts[kind as usize]);
+        let cells: Vec<_> = identity.iter().map(identity_cells).collect();
+        let keys: Vec<_> = cells.iter().map(|[id, ..]| name_key(id)).collect();
         let marks: Vec<_> = entries.iter().map(|entry| entry.mark).collect();
         let reported_at: Vec<_> = entries.iter().map(|entry| entry.reported_at).collect();
         Self {
             first: entries[0].id().to_vec(),
-            name_keys,
+            name_keys: [keys.iter().min(), keys.iter().max()].map(|key| key.cloned().unwrap_or_default()),
             ranks: ranks_of(&marks, &reported_at),
+            numbers: entries.iter().map(|entry| entry.number).collect(),
             any_mark: Mark::union(&marks),
             marks,
             combinations: entries.iter().map(|entry| entry.combination).collect(),
             reported_at,
             due_at: texts[TextKind::Times as usize].iter().map(due_at).min().unwrap_or_default(),
-            bloom,
-            packed: std::array::from_fn(|kind| {
-                same_in(kind).map_or_else(|| texts[kind].pack(), |old| old.packed[kind].clone())
-            }),
+            bloom: BloomFilter::of(bits_of(&cells, names.all(), users.all())),
+            packed: texts.each_ref().map(Texts::pack),
             patches: Vec::new(),
+            has_former_names: false,
             detail_counts: OnceLock::new(),
         }
     }
 
-    /// The same segment without the texts that patches have replaced, which may name people who have been erased.
-    pub fn without_patches(&self) -> Cow<'_, Self> {
-        if self.patches.is_empty() {
+    /// The same segment without the names that patches have replaced, which may be of people who have been erased.
+    pub fn without_former_names(&self) -> Cow<'_, Self> {
+        if !self.has_former_names {
             return Cow::Borrowed(self);
         }
-        Cow::Owned(Self::of(&Vec::from_iter(self.open().entries()), None))
+        Cow::Owned(Self::of(&Vec::from_iter(self.open().entries())))
     }
 
-    /// Whether so many machines can be [patched](Self::patch) in.
-    pub(super) fn has_room_for(&self, machines: usize) -> bool {
-        self.patches.len() + machines <= PATCHES_MAX && self.marks.len() + machines <= SEGMENT_MACHINES_MAX
+    /// Whether so many machines can be [patched](Self::patch) in. If not, the segment is better made anew.
+    pub(super) fn takes_patches(&self, machines: usize) -> bool {
+        let needs_only_packing = self.marks.len() <= SEGMENT_MACHINES_MAX && !self.has_former_names;
+        machines + if needs_only_packing { 0 } else { self.patches.len() } <= PATCHES_MAX
     }
 
-    /// Adds or replaces a machine without packing anything. `forget` gets the entry that is replaced, with only its times as text.
+    /// Packs the patches into the texts.
+    fn pack(&mut self) {
+        self.packed = std::array::from_fn(|kind| self.column(kind).unpack().pack());
+        self.patches = Vec::new();
+        (self.ranks, self.any_mark) = (ranks_of(&self.marks, &self.reported_at), Mark::union(&self.marks));
+    }
+
+    /// Adds or replaces a machine. `forget` gets the entry that is replaced, with only its times as text.
     pub(super) fn patch(&mut self, entry: &Entry<'_>, forget: impl FnOnce(&Entry<'_>)) {
+        if self.patches.len() == PATCHES_MAX {
+            self.pack();
+        }
         let (identities, times) =
             (self.packed(TextKind::Identity).unpack(), entry.texts[TextKind::Times as usize]);
-        let found =
-            Vec::from_iter(identities.iter()).binary_search_by_key(&entry.id(), |identity| id_in(identity));
+        let identities = Vec::from_iter(identities.iter());
+        let found = identities.binary_search_by_key(&entry.id(), |identity| id_in(identity));
         let (Ok(place) | Err(place)) = found;
+        let [identity, names, users] = NAMING.map(|kind| entry.texts[kind as usize]);
         if found.is_ok() {
+            let has = |kind, text| self.packed(kind).unpack().iter().nth(place) == Some(text);
+            self.has_former_names = self.has_former_names
+                || !(identities[place] == identity
+                    && has(TextKind::Names, names)
+                    && has(TextKind::Users, users));
             let (all_times, mut texts) = (self.packed(TextKind::Times).unpack(), [&[][..]; TEXT_KINDS]);
             let mut all_times = Vec::from_iter(all_times.iter());
             texts[TextKind::Times as usize] = all_times.remove(place);
             self.due_at = all_times.into_iter().map(due_at).min().unwrap_or(Timestamp(u64::MAX));
-            let (mark, combination) = (self.marks.remove(place), self.combinations.remove(place));
-            forget(&Entry { mark, combination, reported_at: self.reported_at.remove(place), texts });
+            forget(&Entry {
+                number: self.numbers.remove(place),
+                mark: self.marks.remove(place),
+                combination: self.combinations.remove(place),
+                reported_at: self.reported_at.remove(place),
+                texts,
+            });
         }
+        inserted(&mut self.numbers, place, entry.number);
         inserted(&mut self.marks, place, entry.mark);
         inserted(&mut self.combinations, place, entry.combination);
         inserted(&mut self.reported_at, place, entry.reported_at);
         let texts = Texts::of(entry.texts.into_iter()).0.into_boxed_slice().into();
         self.patches.push(Patch { place: place as u8, is_new: found.is_err(), texts });
 
-        let [identity, names, users] =
-            [TextKind::Identity, TextKind::Names, TextKind::Users].map(|kind| entry.texts[kind as usize]);
         let cells = identity_cells(identity);
         self.bloom.add(bits_of(&[cells], names, users));
         widen(&mut self.name_keys, name_key(cells[0]));
@@ -189,12 +200,18 @@ impl Segment {
         self.ids_where(&self.packed(TextKind::Times).unpack(), |_| true)
     }
 
-    /// The machines that must be judged again by `now`.
-    pub(super) fn due(&self, now: Timestamp) -> Vec<Vec<u8>> {
+    /// The numbers of the machines that must be judged again by `now`.
+    pub(super) fn due(&self, now: Timestamp) -> Vec<u32> {
         if now < self.due_at {
             return Vec::new();
         }
-        self.ids_where(&self.packed(TextKind::Times).unpack(), |times| due_at(times) <= now)
+        let times = self.packed(TextKind::Times).unpack();
+        times
+            .iter()
+            .zip(&self.numbers)
+            .filter(|(times, _)| due_at(times) <= now)
+            .map(|(_, number)| *number)
+            .collect()
     }
 
     /// The machines whose text of one kind has what `finder` looks for.
@@ -221,6 +238,7 @@ impl OpenSegment<'_> {
     pub fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         let (segment, mut texts) = (self.segment, self.texts.each_ref().map(Texts::iter));
         (0..segment.marks.len()).map(move |place| Entry {
+            number: segment.numbers[place],
             mark: segment.marks[place],
             combination: segment.combinations[place],
             reported_at: segment.reported_at[place],

@@ -30,7 +30,7 @@ pub(super) type Counts = BTreeMap<(u16, Mark), i64>;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Totals {
     /// The names of the groups in each combination.
-    combinations: Vec<Vec<String>>,
+    pub combinations: Vec<Vec<String>>,
     pub now: Counts,
     /// How many more machines of a combination had a status at the end of a day than the day before.
     gains: BTreeMap<(Day, u16, Status), i64>,

@@ -8,10 +8,7 @@ use crate::computers::scope::Members;
 use crate::computers::{self, Computer};
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, is_of_people};
-use crate::state::{Rows, RowsExt as _, StateError};
-
-/// Computers that one step of a search reads. Writes to the database wait during a step.
-const STEP_MACHINES: usize = 2_000;
+use crate::state::{Rows, StateError};
 
 /// Selects among the computers that are not retired.
 #[derive(Debug)]
@@ -50,26 +47,12 @@ impl Filter {
         Ok(Self { members: members.narrowed(group, policy)?, patterns })
     }
 
-    /// The matches in the next batch of computers after `after`, and where to continue if there may be more.
-    pub fn step(
-        &self,
-        rows: &dyn Rows,
-        after: Option<&MachineId>,
-    ) -> Result<(Vec<MachineId>, Option<MachineId>), StateError> {
-        let after = after.map(MachineId::row_key);
-        let batch: Vec<Computer> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
-        let next = batch.get(STEP_MACHINES - 1).map(|last| last.id.clone());
-        let mut found = Vec::new();
-        for computer in batch {
-            let targets = computer.targets();
-            if computer.access.life.retirement().is_none()
-                && (!self.members.is_limited() || self.members.matches(&targets))
-                && self.patterns.iter().all(|pattern| pattern.matches(&targets))
-            {
-                found.push(computer.id);
-            }
-        }
-        Ok((found, next))
+    /// Whether `computer` is selected.
+    pub fn matches(&self, computer: &Computer) -> bool {
+        let targets = computer.targets();
+        computer.access.life.retirement().is_none()
+            && (!self.members.is_limited() || self.members.matches(&targets))
+            && self.patterns.iter().all(|pattern| pattern.matches(&targets))
     }
 }
 

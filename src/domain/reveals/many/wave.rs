@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use strongroom_values::ids::{Identity, MachineId, RequestId, Timestamp};
+use strongroom_values::ids::{Identity, RequestId, Timestamp};
 use strongroom_values::tally::{DAY_MS, Slots};
 
 use crate::callers::denial::{Denial, Limit};
-use crate::computers::Computer;
 use crate::computers::scope::Members;
 use crate::reveals::decide::{RevealGrounds, check_limits};
 use crate::reveals::tallies::RevealTally;
@@ -23,8 +22,6 @@ pub(crate) const GRANTS_MAX: usize = 64;
 const FOLLOWED_DAYS: u64 = 7;
 /// Most people whose limits are checked.
 const PEOPLE_MAX: usize = 10_000;
-/// Computers that one step of [`count_rotations`] reads.
-pub const STEP_MACHINES: usize = 10_000;
 
 /// The recent bulk reveals.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,18 +55,6 @@ impl Wave {
     pub fn is_recent(&self, at: Timestamp) -> bool {
         self.last_at.is_some_and(|last| at.0 < last.0.saturating_add(FOLLOWED_DAYS * DAY_MS))
     }
-}
-
-/// How many computers in the next batch after `after` are due for a rotation, and where to continue if there may be
-/// more.
-pub fn count_rotations(
-    rows: &dyn Rows,
-    after: Option<&MachineId>,
-) -> Result<(u64, Option<MachineId>), StateError> {
-    let after = after.map(MachineId::row_key);
-    let batch: Vec<Computer> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
-    let due = batch.iter().filter(|machine| machine.rotation_owed_since.is_some()).count();
-    Ok((due as u64, batch.get(STEP_MACHINES - 1).map(|last| last.id.clone())))
 }
 
 /// One sentence for each reveal limit that is reached at the time `at`. The sentences name no person.

@@ -9,3 +9,4 @@ mod properties;
 #[allow(dead_code, reason = "other test programs use the rest")]
 #[path = "../../../../tests/common/search.rs"]
 mod search;
+mod trail_index;

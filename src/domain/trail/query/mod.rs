@@ -4,6 +4,7 @@
 //! between them. The oldest records can expire meanwhile: see [`Window::is_overtaken`].
 
 use std::fmt;
+use std::sync::Arc;
 
 use memchr::memmem;
 use serde::de::{EnumAccess, Visitor};
@@ -82,6 +83,8 @@ pub struct Filter {
     pub outcome: Option<AuditOutcome>,
     /// Decided with a quorum, or without one.
     pub source: Option<AnsweredBy>,
+    /// The only parts of the trail that a [`Window`] reads, if the [index](super::index) has named any.
+    pub places: Option<Arc<[Window]>>,
 }
 
 /// The texts of a [`Filter`] that are whole names, and so match nothing else.
@@ -237,9 +240,13 @@ fn is_between_words(letter: char) -> bool {
 
 /// Whether `who` names this identity, in any of its forms.
 pub(crate) fn is_named(identity: &Identity, who: &str) -> bool {
+    names_of(identity).iter().any(|name| name.eq_ignore_ascii_case(who))
+}
+
+/// The forms of an identity.
+pub(super) fn names_of(identity: &Identity) -> [String; 4] {
     let Identity { role, name, .. } = identity;
-    let names = [identity.to_string(), format!("{role}/{name}"), name.clone(), identity.person()];
-    names.iter().any(|name| name.eq_ignore_ascii_case(who))
+    [identity.to_string(), format!("{role}/{name}"), name.clone(), identity.person()]
 }
 
 /// The sequence numbers that are still to be read: above `after`, up to `to`.
@@ -284,22 +291,36 @@ impl Window {
         filter: &Filter,
         newest_first: bool,
     ) -> Result<Vec<AuditRecord>, StateError> {
-        let from =
-            if newest_first { self.to.saturating_sub(PAGE_RECORDS_MAX).max(self.after) } else { self.after };
-        let last = self.to.min(from.saturating_add(PAGE_RECORDS_MAX));
-        // By number, not by count: a missing record makes a page shorter and does not shift the next one.
-        let wanted = usize::try_from(last - from).unwrap_or(usize::MAX);
-        let mut page = Vec::new();
-        for stored in rows.encoded_rows::<AuditRecord>(&number_key(from), wanted)? {
-            page.extend(filter.pick(rows, &stored)?.filter(|record| record.sequence <= last));
-        }
-        if newest_first {
-            page.reverse();
-            self.to = from;
-        } else {
-            self.after = last;
+        let (mut page, mut left) = (Vec::new(), PAGE_RECORDS_MAX);
+        while left > 0 && !self.is_empty() {
+            let place = filter.places.as_deref().map_or(*self, |places| self.nearest(places, newest_first));
+            let from =
+                if newest_first { place.to.saturating_sub(left).max(place.after) } else { place.after };
+            let (last, start) = (place.to.min(from.saturating_add(left)), page.len());
+            // By number, not by count: a missing record makes a page shorter and does not shift the next one.
+            for stored in rows.encoded_rows::<AuditRecord>(&number_key(from), (last - from) as usize)? {
+                page.extend(filter.pick(rows, &stored)?.filter(|record| record.sequence <= last));
+            }
+            left -= last - from;
+            if newest_first {
+                page[start..].reverse();
+                self.to = from;
+            } else {
+                self.after = last;
+            }
         }
         Ok(page)
+    }
+
+    /// Its part of the next of the `places`. If there is none, the result is empty, and lies where the reading ends.
+    fn nearest(self, places: &[Self], newest_first: bool) -> Self {
+        let places = &places[..places.partition_point(|place| place.after < self.to)];
+        let places = &places[places.partition_point(|place| place.to <= self.after)..];
+        let (next, end) = if newest_first { (places.last(), self.after) } else { (places.first(), self.to) };
+        next.map_or(Self { after: end, to: end }, |next| Self {
+            after: next.after.max(self.after),
+            to: next.to.min(self.to),
+        })
     }
 }
 

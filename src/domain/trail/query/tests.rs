@@ -4,6 +4,7 @@ use strongroom_trail::ChainHead;
 use super::*;
 use crate::approvals::Listed;
 use crate::approvals::request::UserChange;
+use crate::audit::Heads;
 use crate::audit::facts::{AnsweredBy, AuditOutcome};
 use crate::audit::{EventKind, Record};
 use crate::cluster::ClusterEvent;
@@ -12,7 +13,9 @@ use crate::import_log::ImportEvent;
 use crate::reveals::RevealEvent;
 use crate::state::StateExt as _;
 use crate::state::memory::Memory;
+use crate::state::memory::rows_read;
 use crate::state::rows::number_key;
+use crate::trail::index::TrailIndex;
 use crate::trail::tests::{chain, events, every_event, record_of, reveal};
 use crate::trail::{AuditEvent, AuditRecord};
 
@@ -119,6 +122,34 @@ fn the_bytes_of_an_import_are_skipped_only_if_the_filter_would_not_find_it() {
             picked.is_some()
         };
         assert_eq!(lists.map(is_found), expected, "{filter:?}");
+    }
+}
+
+#[test]
+fn with_the_index_a_search_reads_as_much_of_a_long_trail_as_of_a_short_one() {
+    let imported = |number: usize| {
+        let users = UserChange {
+            added: [format!(r"CORP\user{number}").parse().unwrap()].into(),
+            ..UserChange::default()
+        };
+        let machines = vec![Listed { machine: format!("PC-{number}").parse().unwrap(), users }];
+        AuditEvent::Imports(ImportEvent::UsersImported { import: None, machines })
+    };
+    let filter = Filter { machines: vec!["pc-70".into()], ..Filter::default() };
+    let mut index = TrailIndex::default();
+    // The longer trail takes two chunks. It begins with other records, so the index must begin again.
+    for numbers in [0..1_000, 6..9_006] {
+        let (mut rows, records) = trail(&Vec::from_iter(numbers.clone().map(imported)));
+        rows.put(&Heads { audit: records.last().unwrap().head(), ..Heads::default() });
+        assert_eq!(index.places(&rows, &filter).unwrap().is_none(), numbers.start > 0);
+        while index.step(&rows).unwrap() {}
+        let last = Filter { user_name: Some(format!("USER{}", numbers.end - 100)), ..Filter::default() };
+        for (filter, place) in [(filter.clone(), 70 - numbers.start), (last, records.len() - 100)] {
+            let filter = Filter { places: index.places(&rows, &filter).unwrap().map(Into::into), ..filter };
+            let whole = Window { after: 0, to: records.len() as u64 };
+            let search = || assert_eq!(read(&rows, whole, &filter, true), [records[place].clone()]);
+            assert!(rows_read(search) <= 32);
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use strongroom_domain::cluster::{self, ClusterRecord};
 use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_replication::storage::blocking::run_blocking;
+use strongroom_store::changed::Bookmark;
 use strongroom_store::metrics::StateWork;
 use strongroom_store::view::View;
 use strongroom_values::ids::{ClusterId, NodeId};
@@ -31,12 +32,19 @@ impl Consensus {
         self.storage().state_store.work()
     }
 
-    /// See [`StateStore::take_changes`](strongroom_store::state_store::StateStore::take_changes).
-    pub(crate) fn take_changes(&self) -> Result<(ChangedRows, View), NodeError> {
-        let (changed, view) = self.storage().state_store.take_changes()?;
+    /// The rows that have changed since the last call, or else since `bookmark`, and the state right after those changes.
+    pub(crate) fn take_changes(&self, bookmark: Option<&Bookmark>) -> Result<(ChangedRows, View), NodeError> {
+        let (store, log) = (&self.storage().state_store, &self.storage().log);
+        let (changed, view) =
+            bookmark.map_or_else(|| store.take_changes(), |mark| store.changes_since(mark, log))?;
         // If they cannot be told, all rows count as changed.
-        let listed = changed.listed().and_then(|rows| ChangedRows::of_stored(rows, &view).ok());
+        let listed = changed.listed().and_then(|rows| ChangedRows::of(rows, &view).ok());
         Ok((listed.unwrap_or_default(), view))
+    }
+
+    /// See [`StateStore::has_outrun`](strongroom_store::state_store::StateStore::has_outrun).
+    pub(crate) fn has_outrun(&self, bookmark: &Bookmark) -> Result<bool, NodeError> {
+        Ok(self.storage().state_store.has_outrun(bookmark)?)
     }
 
     /// Runs a short read of this replica, such as a few rows or the keyring: on the current thread while the

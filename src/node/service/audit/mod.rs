@@ -5,6 +5,7 @@
 //! audited: an auditor must be able to read without a quorum, and verifying the trail must not change it. The
 //! node's log says who read.
 
+pub(crate) mod index;
 mod whole_names;
 
 use std::collections::BTreeSet;
@@ -119,8 +120,11 @@ impl Service {
         let head = checkpoint.seq;
         let asked = window(&request, head)?;
         let end = if request.newest_first { asked.after } else { asked.to };
-        let read =
-            move |view: &View| Ok((asked.within(view, &filter)?, filter, audit::audit_expiry(view)?.last));
+        let index = self.trail_index.clone();
+        let read = move |view: &View| {
+            let filter = Filter { places: index.places(view, &filter)?, ..filter };
+            Ok((asked.within(view, &filter)?, filter, audit::audit_expiry(view)?.last))
+        };
         let (window, filter, expired_now) = self.read_state(read).await?;
         if expired_now != expired {
             // The answer would not begin where it says. Nothing was sent yet, so the client tries again.
@@ -405,6 +409,7 @@ fn filter(message: &AuditFilter, machines: Vec<String>) -> Result<Filter, Invali
         kinds: message.events.iter().map(|name| name.parse()).collect::<Result<_, _>>()?,
         outcome: some(&message.outcome).map(|text| text.parse()).transpose()?,
         source: some(&message.source).map(|text| text.parse()).transpose()?,
+        places: None,
     })
 }
 

@@ -1,6 +1,9 @@
 //! Corrections that may concern every machine. Each call reads one page of this replica, commits what it finds there,
 //! and says where the next call goes on. So no call takes long, and any node can take the next one.
 
+use std::ops::ControlFlow;
+use std::str::FromStr;
+
 use strongroom_domain::audit::facts::Facts;
 use strongroom_domain::audit::{self, AUDIT_PAGE_MAX, Event as _};
 use strongroom_domain::computers::past::MachinePast;
@@ -12,10 +15,11 @@ use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::people::{Person, UserNames};
-use strongroom_domain::state::{Row, Rows, RowsExt as _, StateError};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError, ahead};
 use strongroom_domain::ties::TieEvent;
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
+use strongroom_store::view::View;
 use strongroom_values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 
 use super::PAGE_ROWS;
@@ -38,29 +42,22 @@ impl Service {
     ) -> Result<CorrectionStep, ServiceError> {
         let UndoImportRequest { import, after, dry_run } = request;
         let import = self.meant_import(&import)?;
-        let after_key: Option<KeyId> = match after.is_empty() || after.starts_with(AT_MACHINES) {
-            true => None,
-            false => Some(
-                after
-                    .parse()
-                    .map_err(|_| Invalid::new("after", "the value of `next` from the previous response"))?,
-            ),
-        };
+        let at_machine = after.strip_prefix(AT_MACHINES).map(place).transpose()?;
+        let after_key: Option<KeyId> = if at_machine.is_some() { None } else { place(&after)? };
         let read = self.read_state(move |view| {
-            Ok(match after.strip_prefix(AT_MACHINES) {
-                None => {
-                    let after = after_key.map(|id| id.row_key()).unwrap_or_default();
-                    let (found, last) =
-                        page(view, &after, |row: &KeySources| Ok(row.concerns(import)), |row| row.key_id)?;
-                    (found, Vec::new(), last.map_or_else(|| AT_MACHINES.to_owned(), |id| id.to_string()))
-                }
-                Some(after) => {
-                    let is_named =
-                        |row: &Computer| Ok(row.access.rests_on(import) || row.access.labels_rest_on(import));
-                    let (found, last) = page(view, after.as_bytes(), is_named, |row| row.id.clone())?;
-                    (Vec::new(), found, last.map(|id| format!("{AT_MACHINES}{id}")).unwrap_or_default())
-                }
-            })
+            let Some(first) = at_machine else {
+                let (found, last) = keys_of_import(view, after_key, import)?;
+                return Ok((
+                    found,
+                    Vec::new(),
+                    last.map_or_else(|| AT_MACHINES.to_owned(), |id| id.to_string()),
+                ));
+            };
+            let is_named = |row: &Computer, _: &dyn Rows| {
+                Ok(row.access.rests_on(import) || row.access.labels_rest_on(import))
+            };
+            let (found, next) = machines_where(view, first, is_named)?;
+            Ok((Vec::new(), found, next.map(|next| format!("{AT_MACHINES}{next}")).unwrap_or_default()))
         });
         let (keys, machines, next) = read.await?;
         // The last step is committed in any case, so that an import of nothing counts as undone too.
@@ -91,26 +88,26 @@ impl Service {
     ) -> Result<CorrectionStep, ServiceError> {
         let ForgetPersonRequest { name, after, dry_run } = request;
         let name = self.meant_person(&name)?;
-        let meant = name.clone();
+        let (meant, first) = (name.clone(), place(&after)?);
         let read = self.read_state(move |view| {
             let names = UserNames::in_force(view, &meant)?;
             let all: Vec<_> = names.iter().cloned().collect();
-            let is_named = |machine: &Computer| {
+            let is_named = |machine: &Computer, rows: &dyn Rows| {
                 let mut reported = machine.report.iter().flat_map(|record| &record.report.users);
                 Ok(reported.any(|user| all.contains(user))
                     || machine.access.mentions(&all)
-                    || MachinePast::read(view, &machine.id)?.mentions(&all))
+                    || MachinePast::read(rows, &machine.id)?.mentions(&all))
             };
-            let found = page(view, after.as_bytes(), is_named, |machine| machine.id.clone())?;
+            let found = machines_where(view, first, is_named)?;
             Ok((found, Person::named(view, &meant)?.is_some()))
         });
-        let ((machines, last), has_account) = read.await?;
+        let ((machines, next), has_account) = read.await?;
         let change = |machine: String, what: String| StepChange { machine, key_id: String::new(), what };
         let mut changes: Vec<_> =
             machines.iter().map(|id| change(id.to_string(), format!("{name} is removed"))).collect();
         let mut steps: Vec<Vec<MachineId>> =
             Some(machines).filter(|machines| !machines.is_empty()).into_iter().collect();
-        if last.is_none() {
+        if next.is_none() {
             steps.push(Vec::new());
             changes.extend(
                 has_account.then(|| {
@@ -124,7 +121,11 @@ impl Service {
             )
             .await?;
         }
-        Ok(CorrectionStep { changes, next: last.map(String::from).unwrap_or_default(), waiting_users: None })
+        Ok(CorrectionStep {
+            changes,
+            next: next.map(|next| next.to_string()).unwrap_or_default(),
+            waiting_users: None,
+        })
     }
 
     fn meant_import(&self, typed: &str) -> Result<RequestId, ServiceError> {
@@ -157,21 +158,43 @@ impl Service {
     }
 }
 
-/// The ids of the rows after `after` that one step takes, and the id after which the next step begins.
-fn page<T: Row, Id: Clone>(
+/// Where a step begins; `None` for the first.
+fn place<T: FromStr>(after: &str) -> Result<Option<T>, Invalid> {
+    let place = Some(after).filter(|after| !after.is_empty()).map(str::parse).transpose();
+    place.map_err(|_| Invalid::new("after", "the value of `next` from the previous response"))
+}
+
+/// The keys of `import` that one step takes, and the id after which the next step begins.
+fn keys_of_import(
     rows: &dyn Rows,
-    after: &[u8],
-    is_wanted: impl Fn(&T) -> Result<bool, StateError>,
-    id: impl Fn(&T) -> Id,
-) -> Result<(Vec<Id>, Option<Id>), StateError> {
-    let (page, mut found): (Vec<T>, _) = (rows.rows(&[], Some(after), PAGE_ROWS)?, Vec::new());
-    for row in &page {
-        found.extend(is_wanted(row)?.then(|| id(row)));
-        if found.len() == REFILED_PER_ENTRY_MAX {
-            return Ok((found, Some(id(row))));
-        }
-    }
-    Ok((found, page.last().filter(|_| page.len() == PAGE_ROWS).map(id)))
+    after: Option<KeyId>,
+    import: RequestId,
+) -> Result<(Vec<KeyId>, Option<KeyId>), StateError> {
+    let page: Vec<KeySources> = rows.rows(&[], after.map(|id| id.row_key()).as_deref(), PAGE_ROWS)?;
+    let own = page.iter().filter(|row| row.concerns(import)).map(|row| row.key_id);
+    let found = Vec::from_iter(own.take(REFILED_PER_ENTRY_MAX));
+    let last =
+        found.get(REFILED_PER_ENTRY_MAX - 1).copied().or(page.get(PAGE_ROWS - 1).map(|row| row.key_id));
+    Ok((found, last))
+}
+
+/// The machines that one step takes, and the number at which the next step begins.
+fn machines_where(
+    view: &View,
+    first: Option<u32>,
+    is_wanted: impl Fn(&Computer, &dyn Rows) -> Result<bool, StateError>,
+) -> Result<(Vec<MachineId>, Option<u32>), StateError> {
+    let mut found = Vec::new();
+    let next = ahead::page(view, first.unwrap_or(0), &mut |_, machine: Computer, rows| {
+        found.extend(is_wanted(&machine, rows)?.then_some(machine.id));
+        Ok(if found.len() < REFILED_PER_ENTRY_MAX {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        })
+    })?;
+    found.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+    Ok((found, next))
 }
 
 /// What the records of `by` after the record `audited` say that an undo has changed.

@@ -1,9 +1,12 @@
 //! Turns the names or filters of a request into a list of machines.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use strongroom_domain::approvals::request::LISTED_MAX;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::reveals::many::select::{self, Filter};
+use strongroom_domain::state::ahead;
 use strongroom_protocol::proto::AskManyRequest;
 use strongroom_values::ids::{Invalid, MachineId, RequestId};
 
@@ -74,17 +77,18 @@ impl Service {
                 .into());
             }
             let mut filter = Filter::new(members, &self.policy()?, texts)?;
-            let mut after: Option<MachineId> = None;
-            loop {
-                let step = self.read_state(move |view| Ok((filter.step(view, after.as_ref())?, filter)));
-                let matches;
-                ((matches, after), filter) = step.await?;
-                found.extend(matches);
+            let mut next = Some(0);
+            while let Some(first) = next {
+                let step = self.read_state(move |view| {
+                    let next = ahead::page(view, first, &mut |_, computer: Computer, _| {
+                        found.extend(filter.matches(&computer).then_some(computer.id));
+                        Ok(ControlFlow::Continue(()))
+                    })?;
+                    Ok((next, found, filter))
+                });
+                (next, found, filter) = step.await?;
                 if found.len() as u64 > LISTED_MAX {
                     return Err(too_many().into());
-                }
-                if after.is_none() {
-                    break;
                 }
             }
         }

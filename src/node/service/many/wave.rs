@@ -1,15 +1,15 @@
 //! What the status says about keys that were shown in bulk, and about limits.
 
-use strongroom_domain::reveals::many::wave::{self, STEP_MACHINES, Wave};
+use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::reports::{Condition, MachineFilter};
+use strongroom_domain::reveals::many::wave::{self, Wave};
 use strongroom_protocol::proto::RevealWave;
-use strongroom_values::ids::{MachineId, Role};
+use strongroom_values::ids::Role;
 
 use crate::raft::NodeError;
 use crate::service::authz::Caller;
+use crate::service::report::upkeep::Effort;
 use crate::service::{Service, now};
-
-/// The rotations of a larger fleet are not counted: that would keep the status waiting.
-const COUNTED_MACHINES_MAX: usize = 250_000;
 
 impl Service {
     /// `None` if there is nothing to say to `caller`. A state that cannot be read is reported elsewhere.
@@ -27,17 +27,11 @@ impl Service {
         is_worth_saying.then_some(RevealWave { keys_shown, limits_reached, rotations_left })
     }
 
+    /// `None` if the census lags too much to tell.
     async fn count_rotations(&self) -> Result<Option<u64>, NodeError> {
-        let (mut all, mut after) = (0, None::<MachineId>);
-        for _ in 0..COUNTED_MACHINES_MAX / STEP_MACHINES {
-            let (due, next) =
-                self.read_state(move |view| Ok(wave::count_rotations(view, after.as_ref())?)).await?;
-            all += due;
-            if next.is_none() {
-                return Ok(Some(all));
-            }
-            after = next;
-        }
-        Ok(None)
+        let census = self.census(Effort::Visit).await?;
+        let due =
+            census.select(None, &Scope::ALL, &MachineFilter::default()).count_in(Condition::RotationDue);
+        Ok((census.is_current || (census.is_whole && due > 0)).then_some(due))
     }
 }

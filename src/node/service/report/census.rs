@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 pub use super::upkeep::Censuses;
-use super::upkeep::{Effort, PASS_FROM_MACHINES};
+use super::upkeep::Effort;
 use super::{ReportSource, SourceData, names_users};
 use crate::raft::{NodeError, on_own_thread};
 use crate::service::authz::{Caller, stopping};
@@ -31,6 +31,8 @@ use crate::service::serving::spawn;
 use crate::service::{Service, ServiceError, now};
 pub use strongroom_domain::reports::kept::KeptCensus;
 
+/// In a fleet of more machines, the count of a past time is not repeated for each change.
+const SMALL_FLEET_MAX: usize = 16_384;
 /// How often a visitor looks whether the first count is done.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -235,11 +237,20 @@ impl Service {
         &self,
         patience: Duration,
     ) -> Result<Option<Arc<KeptCensus>>, NodeError> {
+        self.census_that(patience, |census| census.is_whole).await
+    }
+
+    /// The node's census, unless it is still not fit after `patience`.
+    pub(in crate::service) async fn census_that(
+        &self,
+        patience: Duration,
+        is_fit: impl Fn(&KeptCensus) -> bool,
+    ) -> Result<Option<Arc<KeptCensus>>, NodeError> {
         let began = Instant::now();
         loop {
             let census = self.census(Effort::Visit).await?;
-            if census.is_whole || began.elapsed() >= patience || self.draining.is_cancelled() {
-                return Ok(census.is_whole.then_some(census));
+            if is_fit(&census) || began.elapsed() >= patience || self.draining.is_cancelled() {
+                return Ok(is_fit(&census).then_some(census));
             }
             sleep(LOOK_EVERY).await;
         }
@@ -258,7 +269,7 @@ impl Service {
             && (*at, census.rules()) == (past, kept.rules())
             && (!needs_pass || census.at == past)
             && (census.is_current || !kept.is_current)
-            && (census.position >= kept.position || kept.machines() > PASS_FROM_MACHINES)
+            && (census.position >= kept.position || kept.machines() > SMALL_FLEET_MAX)
         {
             return Ok(census.clone());
         }

@@ -1,6 +1,7 @@
 //! What a new policy would do to the fleet. Each preview takes a pass over all machines, and the slot of a report.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use strongroom_domain::callers::Operation;
@@ -14,7 +15,7 @@ use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::{PatternSet, PatternTargets, is_of_people};
 use strongroom_domain::reports::MachineQuery;
 use strongroom_domain::reports::census::MachineLine;
-use strongroom_domain::state::RowsExt as _;
+use strongroom_domain::state::ahead;
 use strongroom_store::view::View;
 use strongroom_values::ids::MachineId;
 use strongroom_values::requirements::MayChange;
@@ -27,8 +28,6 @@ use crate::service::{Service, ServiceError, now};
 
 /// Most machines that are named for one effect.
 const EXAMPLES_MAX: usize = 5;
-/// Machines that are read through one view.
-pub(in crate::service) const PAGE_MACHINES: usize = 512;
 
 /// An effect of a new policy on a machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,9 +107,8 @@ impl PolicyEffects {
     fn count(&mut self, effect: PolicyEffect, machine: &MachineId) {
         let (count, examples) = self.0.entry(effect).or_default();
         *count += 1;
-        if examples.len() < EXAMPLES_MAX {
-            examples.push(machine.clone());
-        }
+        examples.insert(examples.partition_point(|other| other.as_str() < machine.as_str()), machine.clone());
+        examples.truncate(EXAMPLES_MAX);
     }
 }
 
@@ -184,7 +182,7 @@ impl Service {
         new: Policy,
     ) -> Result<PolicyEffects, ServiceError> {
         let old = policy::policy(&self.node.view()?)?;
-        let (mut effects, mut after) = (PolicyEffects::default(), None::<Vec<u8>>);
+        let (mut effects, mut next) = (PolicyEffects::default(), Some(0));
         if (&old.approval, &old.groups) == (&new.approval, &new.groups) {
             return Ok(effects);
         }
@@ -202,12 +200,11 @@ impl Service {
             })
             .collect();
         let rules = Arc::new((PatternSet::new(new.patterns()), guarded, old, new, compliance, added));
-        loop {
+        while let Some(first) = next {
             let rules = rules.clone();
             let read = move |view: &View| {
                 let (any, [was_guarded, is_guarded], old, new, compliance, added) = &*rules;
-                let page: Vec<Computer> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
-                for machine in &page {
+                let next = ahead::page(view, first, &mut |_, machine: Computer, view| {
                     let access = &machine.access;
                     let targets = PatternTargets::read(view, new, access, now())?;
                     let (was, is) =
@@ -231,16 +228,15 @@ impl Service {
                             effects.count(PolicyEffect::InNewGroup(group.clone()), id);
                         }
                     }
-                }
-                Ok((effects, unmatched, page.last().map(|last| last.id.row_key())))
+                    Ok(ControlFlow::Continue(()))
+                })?;
+                Ok((effects, unmatched, next))
             };
-            (effects, unmatched, after) = self.read_state(read).await?;
-            if after.is_none() {
-                effects.0.extend(
-                    unmatched.into_keys().map(|pattern| (PolicyEffect::Unmatched(pattern), (0, Vec::new()))),
-                );
-                return Ok(effects);
-            }
+            (effects, unmatched, next) = self.read_state(read).await?;
         }
+        effects
+            .0
+            .extend(unmatched.into_keys().map(|pattern| (PolicyEffect::Unmatched(pattern), (0, Vec::new()))));
+        Ok(effects)
     }
 }

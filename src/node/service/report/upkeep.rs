@@ -10,6 +10,7 @@ use std::time::Duration;
 use strongroom_domain::cluster;
 use strongroom_domain::reports::kept::{CensusKeeper, KeptCensus, STEP_MACHINES};
 use strongroom_duties::Next;
+use strongroom_store::changed::Bookmark;
 use strongroom_util::mutex::lock;
 use strongroom_values::ids::{ClusterId, Timestamp};
 use tokio::time::Instant;
@@ -35,13 +36,9 @@ const TURN_OF_OTHERS: Duration = Duration::from_micros(200);
 const PAST_KEPT_FOR: Duration = Duration::from_secs(300);
 /// A report waits for one in this many machines, which takes no longer than a pass over all.
 const REPORT_SHARE: usize = 16;
-/// A fleet of more machines is counted in a pass. Steps would take seconds, and empty the cache of the database.
-pub(super) const PASS_FROM_MACHINES: usize = 16_384;
-/// A long count waits this long after a start, while the node catches up, and after a burst: an import stands still while
-/// the database is written, and would then make the count useless.
-const CALM_BEFORE_COUNT: Duration = Duration::from_secs(10);
-/// The census is saved when one in this many machines has changed, and not for fewer than a visitor waits for.
-const SAVE_SHARE: usize = 4;
+/// The census is saved when one in this many machines has changed, and not for fewer than a visitor waits for. A start judges
+/// those again.
+const SAVE_SHARE: usize = 8;
 /// Longest time for which a change is not saved. So the name of a purged machine leaves the file.
 const SAVE_EVERY: Duration = Duration::from_secs(3_600);
 
@@ -105,8 +102,8 @@ impl Service {
             service: self,
             counted: (Instant::now(), 0),
             saved: (Instant::now(), 0),
+            bookmark: None,
             has_old_file: false,
-            busy_at: None,
         };
         if let Err(error) = upkeep.resume().await {
             tracing::warn!(%error, "the fleet cannot be counted");
@@ -137,8 +134,8 @@ struct Upkeep {
     saved: (Instant, u64),
     /// The file is from before the start, and nobody knows how old.
     has_old_file: bool,
-    /// When the last burst was seen, or the node started with a large census.
-    busy_at: Option<Instant>,
+    /// That of the file, if there is one.
+    bookmark: Option<Bookmark>,
 }
 
 impl Upkeep {
@@ -147,20 +144,22 @@ impl Upkeep {
         let resume = |keeper: &mut CensusKeeper, node: &Node| {
             let saved = node.maintenance.reports.census.load(cluster_of(node)?);
             let has_file = !saved.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+            let mut bookmark = None;
             match saved {
-                Ok(saved) if !keeper.census().is_whole => *keeper = CensusKeeper::resume(saved),
+                Ok((mut saved, mark)) if !keeper.census().is_whole => {
+                    let changes = node.take_changes(Some(&mark)).inspect_err(|_| keeper.count_again())?;
+                    saved.note(&changes.0);
+                    tracing::info!(machines = saved.backlog(), "the saved census is brought up to date");
+                    (*keeper, bookmark) = (saved, Some(mark));
+                }
                 Err(error) if has_file => tracing::info!(%error, "the saved census is not used"),
                 _ => {}
             }
-            // A panic may have ended this duty during a pass.
-            keeper.end_pass();
             // The saved one lacks the policy.
             follow(keeper, node, usize::MAX)?;
-            Ok((has_file, keeper.census().machines(), keeper.noted()))
+            Ok((has_file, bookmark, keeper.noted()))
         };
-        let machines;
-        (self.has_old_file, machines, self.counted.1) = self.service.with_keeper(resume).await?;
-        self.busy_at = (machines > PASS_FROM_MACHINES).then(Instant::now);
+        (self.has_old_file, self.bookmark, self.counted.1) = self.service.with_keeper(resume).await?;
         Ok(())
     }
 
@@ -171,61 +170,21 @@ impl Upkeep {
         }
         let began = Instant::now();
         let step = |keeper: &mut CensusKeeper, node: &Node| {
-            follow(keeper, node, usize::MAX)?;
-            Ok((keeper.noted(), keeper.census().clone(), keeper.changes(), keeper.backlog()))
+            let has_more = follow(keeper, node, usize::MAX)?;
+            Ok((has_more, keeper.noted(), keeper.changes(), keeper.census().machines()))
         };
-        let (noted, census, changes, backlog) = self.service.with_keeper(step).await?;
-        let pause = rest_after(began.elapsed());
-        if self.is_burst(noted) {
-            self.busy_at = Some(Instant::now());
-            return Ok(Next::After(BURST_PAUSE));
+        let (has_more, noted, changes, machines) = self.service.with_keeper(step).await?;
+        let (pause, is_burst) = (rest_after(began.elapsed()), self.is_burst(noted));
+        let is_outrun =
+            self.bookmark.as_ref().map_or(Ok(false), |mark| self.service.node.has_outrun(mark))?;
+        if is_outrun || (!has_more && !is_burst && self.is_save_due(changes, machines)) {
+            self.save(changes).await;
         }
-        if backlog > PASS_FROM_MACHINES && self.busy_at.is_some_and(|at| at.elapsed() < CALM_BEFORE_COUNT) {
-            return Ok(Next::After(BURST_PAUSE));
-        }
-        if census.is_current {
-            self.save_if_due(census, changes).await;
-            return Ok(Next::AsUsual);
-        }
-        let is_large = census.machines() > PASS_FROM_MACHINES;
-        drop(census);
-        if is_large && self.service.with_keeper(|keeper, _| Ok(keeper.begin_pass())).await? {
-            if let Err(error) = self.pass().await {
-                tracing::info!(%error, "the fleet is counted machine by machine");
-            }
-            let end = |keeper: &mut CensusKeeper, _: &Node| {
-                keeper.end_pass();
-                Ok(keeper.noted())
-            };
-            self.counted = (Instant::now(), self.service.with_keeper(end).await?);
-            // A burst may have ended it. That shows only after a pause.
-            return Ok(Next::After(BURST_PAUSE));
-        }
-        Ok(Next::After(pause))
-    }
-
-    async fn pass(&self) -> Result<(), NodeError> {
-        let reports = &self.service.node.maintenance.reports;
-        let (sink, _) = reports.take_course(reports.spool(), Timestamp(0)).await?;
-        // This cannot be interrupted, so it must not keep a stopping node open.
-        let mut bundles = on_own_thread(move || Ok(sink.bundles()?)).await?;
-        let Service { censuses, node, draining, .. } = self.service.clone();
-        let feed = move || {
-            while !draining.is_cancelled() {
-                let (began, next) =
-                    (Instant::now(), bundles.by_ref().take(STEP_MACHINES).collect::<Result<Vec<_>, _>>()?);
-                let goes_on = censuses.locked(|keeper| {
-                    keeper.note(&node.take_changes()?.0);
-                    Ok::<_, NodeError>(keeper.take_from_pass(&next))
-                });
-                if !goes_on.unwrap_or_else(|panic| resume_unwind(panic))? {
-                    break;
-                }
-                std::thread::sleep(rest_after(began.elapsed()));
-            }
-            Ok(())
-        };
-        on_own_thread(feed).await
+        Ok(match () {
+            () if is_burst => Next::After(BURST_PAUSE),
+            () if has_more => Next::After(pause),
+            () => Next::AsUsual,
+        })
     }
 
     fn is_burst(&mut self, noted: u64) -> bool {
@@ -237,19 +196,29 @@ impl Upkeep {
         changes as f64 > BURST_CHANGES * elapsed.as_secs_f64()
     }
 
-    async fn save_if_due(&mut self, census: Arc<KeptCensus>, changes: u64) {
+    fn is_save_due(&self, changes: u64, machines: usize) -> bool {
         let is_recent = self.saved.0.elapsed() < SAVE_EVERY;
-        let enough = if is_recent { VISIT_MACHINES_MAX.max(census.machines() / SAVE_SHARE) } else { 1 };
-        if !std::mem::take(&mut self.has_old_file) && changes - self.saved.1 < enough as u64 {
-            return;
-        }
-        let node = self.service.node.clone();
-        let saved =
-            on_own_thread(move || Ok(node.maintenance.reports.census.save(cluster_of(&node)?, &census)?))
-                .await;
+        let enough = if is_recent { VISIT_MACHINES_MAX.max(machines / SAVE_SHARE) } else { 1 };
+        self.has_old_file || changes - self.saved.1 >= enough as u64
+    }
+
+    async fn save(&mut self, changes: u64) {
+        let Service { censuses, node, .. } = self.service.clone();
+        let save = move || {
+            let copy = censuses.locked(|keeper| {
+                let (changed, view) = node.take_changes(None)?;
+                keeper.note(&changed);
+                Ok::<_, NodeError>((keeper.clone(), view.bookmark()))
+            });
+            let copy = copy.unwrap_or_else(|panic| resume_unwind(panic))?;
+            node.maintenance.reports.census.save(cluster_of(&node)?, &copy)?;
+            Ok(copy.1)
+        };
+        let saved = on_own_thread(save).await;
         if let Err(error) = &saved {
             tracing::warn!(%error, "the census is not saved");
         }
+        (self.has_old_file, self.bookmark) = (false, saved.as_ref().ok().cloned());
         // After a failure one change is left, so that it is tried again within the hour.
         self.saved = (Instant::now(), changes.saturating_sub(saved.is_err().into()));
     }
@@ -257,7 +226,7 @@ impl Upkeep {
 
 /// Notes the changes, and takes a step if at most `most` machines wait. Returns whether another step would help.
 fn follow(keeper: &mut CensusKeeper, node: &Consensus, most: usize) -> Result<bool, NodeError> {
-    let (changed, view) = node.take_changes()?;
+    let (changed, view) = node.take_changes(None)?;
     keeper.note(&changed);
     if keeper.backlog() > most {
         return Ok(false);
@@ -278,7 +247,7 @@ fn cluster_of(node: &Consensus) -> Result<ClusterId, NodeError> {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::reports::kept::ChangedRows;
-    use strongroom_domain::state::memory::Memory;
+    use strongroom_domain::testing::numbered::Numbered;
     use strongroom_values::ids::LogPosition;
 
     use super::*;
@@ -286,12 +255,13 @@ mod tests {
     #[test]
     fn after_a_panic_with_the_keeper_all_machines_are_counted_again() {
         let censuses = Censuses::default();
-        let changed = ChangedRows::of([]);
+        let changed = ChangedRows::of([], &Numbered::default()).unwrap();
         let is_current = |keeper: &mut CensusKeeper| {
             keeper.note(&changed);
             keeper.census().is_current
         };
-        let count = |keeper: &mut CensusKeeper| keeper.step(&Memory::new(), LogPosition::default(), now());
+        let count =
+            |keeper: &mut CensusKeeper| keeper.step(&Numbered::default(), LogPosition::default(), now());
         censuses.locked(count).unwrap().unwrap();
         assert!(censuses.locked(is_current).unwrap());
         assert!(censuses.locked::<()>(|_| panic!("on purpose")).is_err());

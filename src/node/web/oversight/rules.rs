@@ -7,6 +7,7 @@ use serde_json::Value;
 use strongroom_domain::callers::Operation;
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::policy::document::Policy;
+use strongroom_domain::reports::kept::ModeCounts;
 use strongroom_protocol::proto::{
     DecideExemptionRequest, Exemption, ListExemptionsRequest, ListExemptionsResponse,
     RequestExemptionRequest, SetCompliancePolicyRequest, SetPolicyRequest,
@@ -17,7 +18,6 @@ use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};
 use super::{Overseer, UtcTime, given, moment};
-use crate::service::compliance::modes::ModeCounts;
 use crate::service::report::preview::PolicyEffect;
 use crate::service::{ServiceError, now};
 
@@ -158,7 +158,7 @@ impl PolicyKind {
     }
 }
 
-pub(crate) async fn count_modes(by: Overseer<'_>) -> Result<ModeCounts, ServiceError> {
+pub(crate) async fn count_modes(by: Overseer<'_>) -> Result<Option<ModeCounts>, ServiceError> {
     by.service().count_modes(&by.caller(Operation::ReadCompliance)).await
 }
 

@@ -3,7 +3,6 @@
 use std::sync::LazyLock;
 
 use proptest::sample::{select, subsequence};
-use strongroom_domain::policy;
 use strongroom_domain::policy::commands::SetPolicy;
 use strongroom_domain::reports::census::MachineLine;
 use strongroom_domain::reports::kept::STEP_MACHINES;
@@ -11,6 +10,7 @@ use strongroom_domain::reports::kept::needle::{Field, Needle};
 use strongroom_domain::search::list::described_by;
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::testing::{TestReplica, day};
+use strongroom_rows::encoding;
 use strongroom_values::ids::Role;
 use strongroom_values::words::{FindingKind, ReasonKind, Status};
 
@@ -182,20 +182,60 @@ fn one_change_costs_one_machine_and_a_policy_costs_all_only_if_it_judges_otherwi
 fn a_census_that_loses_track_is_still_shown_and_counts_again() {
     let (state, mut follower) = (bare_fleet(), Follower::default());
     follower.follow(&state, day(TODAY));
-    // As after an import that nobody could list, or the installation of a snapshot.
+    // As after the installation of a snapshot, in which the numbers may stand for other machines.
     let mut other = state.clone();
     [&b"PC-0000"[..], b"PC-0200", b"PC-0256"].iter().for_each(|id| other.delete::<Computer>(id));
     other.put(&machine("NEW"));
-    follower.is_listed = false;
-    follower.seen.clone_from(&other);
-    follower.note(&other);
+    follower.seen = Numbered::default();
+    follower.seen.copy(&other);
+    follower.keeper.note(&ChangedRows::default());
     let shown = follower.keeper.census();
     assert!(shown.is_whole && !shown.is_current && follower.keeper.backlog() == shown.machines());
     follower.check(&other, day(TODAY), &[]);
 
-    let saved = KeptCensus::clone(follower.keeper.census());
-    let mut follower = Follower { keeper: CensusKeeper::resume(saved), ..Follower::default() };
+    follower.seen = Numbered::default();
+    follower.keeper.note(&ChangedRows::default());
     assert_eq!(follower.follow(&Memory::new(), day(TODAY)).segments.len(), 0);
+}
+
+/// The keeper after a restart, and how many machines it then judges until it is current.
+fn restart(follower: &mut Follower, state: &Memory) -> u64 {
+    fn saved<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) -> T {
+        encoding::decode(&encoding::encode(value)).unwrap()
+    }
+    let segments =
+        follower.keeper.census().segments.iter().map(|own| Arc::new(saved(&*own.without_former_names())));
+    follower.keeper = saved(&follower.keeper).resume(segments.collect());
+    follower.check(state, day(TODAY), &[]);
+    follower.keeper.changes()
+}
+
+#[test]
+fn a_saved_census_judges_only_what_was_left_and_what_has_changed() {
+    let (mut state, mut follower) = (bare_fleet(), Follower::default());
+    follower.note(&state);
+    follower.step(day(TODAY));
+    assert_eq!(restart(&mut follower, &state), STEP_MACHINES as u64 + 1, "the rest of the first count");
+    assert_eq!(restart(&mut follower, &state), 0);
+    state.put(&machine("NOTED"));
+    follower.note(&state);
+    state.put(&machine("MISSED"));
+    state.delete::<Computer>(b"PC-0007");
+    assert_eq!(restart(&mut follower, &state), 3);
+}
+
+#[test]
+fn machines_that_come_and_change_one_by_one_are_all_found_by_their_present_names() {
+    let (mut state, mut follower) = (Memory::new(), Follower::default());
+    for step in 0..400 {
+        let mut computer = machine(&format!("PC-{:03}", step * 61 % 200));
+        computer.access.names = vec![format!("{}-{step}", if step < 200 { "old" } else { "new" })];
+        state.put(&computer);
+        follower.follow(&state, day(TODAY));
+    }
+    assert_eq!(restart(&mut follower, &state), 0);
+    let census = follower.keeper.census();
+    assert_eq!((census.segments.len(), found(census, "old").len(), found(census, "new").len()), (2, 0, 200));
 }
 
 #[test]
@@ -205,24 +245,5 @@ fn a_clock_that_was_a_year_ahead_leaves_nothing_behind() {
     for today in [TODAY, TODAY + 365, TODAY + 1, TODAY + 40] {
         follower.check(&state, day(today), &[1]);
         assert_eq!(follower.keeper.census().at, day(today));
-    }
-}
-
-#[test]
-fn a_pass_that_is_older_than_a_change_does_not_undo_it() {
-    for steps in [1, 3] {
-        let (mut state, mut follower) = (bare_fleet(), Follower::default());
-        follower.note(&state);
-        assert!(!follower.step(day(TODAY)) && follower.keeper.begin_pass());
-        let pass = bundles(&state);
-        state.delete::<Computer>(b"PC-0001");
-        state.put(&machine("PC-0001A"));
-        follower.note(&state);
-        assert!(!follower.step(day(TODAY)));
-        let goes_on = pass.chunks(STEP_MACHINES).take(steps).all(|next| follower.keeper.take_from_pass(next));
-        assert_eq!(goes_on, steps == 1);
-        follower.keeper.end_pass();
-        assert!(!follower.keeper.begin_pass(), "one that has failed is not tried again");
-        follower.check(&state, day(TODAY), &[]);
     }
 }

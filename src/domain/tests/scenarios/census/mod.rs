@@ -7,17 +7,23 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use strongroom_domain::callers::scope::Scope;
+use strongroom_domain::compliance::mode::ModeSubject;
 use strongroom_domain::compliance::{self, ReportRules};
 use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::exemption::ExemptionRuling;
 use strongroom_domain::dispatch::Action;
+use strongroom_domain::policy::{self, patterns::PatternSet};
 use strongroom_domain::reports::census::{Census, LineOrder, MachineLine, UNPROTECTED};
-use strongroom_domain::reports::kept::{CensusKeeper, ChangedRows, DetailCounts, Figures, KeptCensus};
+use strongroom_domain::reports::kept::{
+    CensusKeeper, ChangedRows, DetailCounts, Figures, KeptCensus, ModeCounts,
+};
 use strongroom_domain::reports::{
     Bundle, Cell, Condition, MachineFilter, MachineQuery, MigrationStage, ReportBuilder, ReportKind,
 };
+use strongroom_domain::state::Table;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::testing::apply;
+use strongroom_domain::testing::numbered::Numbered;
 use strongroom_values::ids::{LogPosition, Timestamp};
 use strongroom_values::tally::{DAY_MS, HOUR_MS};
 
@@ -27,17 +33,12 @@ use super::properties::commands::commands;
 #[derive(Default)]
 pub(super) struct Follower {
     keeper: CensusKeeper,
-    /// Otherwise every row counts as changed.
-    is_listed: bool,
-    seen: Memory,
+    seen: Numbered,
 }
 
 impl Follower {
     fn note(&mut self, state: &Memory) {
-        let listed = ChangedRows::of(state.differences(&self.seen));
-        self.keeper.note(&if self.is_listed { listed } else { ChangedRows::default() });
-        self.seen.clone_from(state);
-        self.is_listed = true;
+        self.keeper.note(&self.seen.copy(state));
     }
 
     /// Returns whether the census is current.
@@ -63,6 +64,7 @@ impl Follower {
         );
         check_rows(&census, &Scope::ALL, &MachineQuery::of_all(None, census.at), bundles.iter());
         check_conditions(&census, &bundles);
+        check_modes(&census, state);
 
         let day_ends = days_ago.iter().map(|days| Some(Timestamp((now.0 / DAY_MS + 1 - days) * DAY_MS - 1)));
         for past in day_ends.chain([None]) {
@@ -107,6 +109,22 @@ fn check_conditions(census: &KeptCensus, bundles: &[Bundle]) {
         assert_eq!(listed, Vec::from_iter(expected.iter().map(|line| line.machine.clone())), "{condition}");
         assert_eq!(selection.count_in(condition), expected.len() as u64, "{condition}");
     }
+}
+
+/// Compares the numbers of each group and mode with what each agent is told.
+#[track_caller]
+fn check_modes(census: &KeptCensus, state: &Memory) {
+    let (reveals, mut expected) = (policy::policy(state).unwrap(), ModeCounts::default());
+    let policy = compliance::compliance_policy(state).unwrap();
+    for Computer { id, first_seen, .. } in state.all().unwrap() {
+        let subject = ModeSubject::read(state, &id, &id).unwrap();
+        if !id.is_stand_in() && !subject.is_retired && first_seen <= census.at {
+            let groups =
+                reveals.machine_groups().filter(|(_, own)| PatternSet::new(*own).matches(&subject.targets));
+            expected.add(&Vec::from_iter(groups.map(|(name, _)| name.clone())), policy.decide(&subject), 1);
+        }
+    }
+    assert_eq!(census.count_modes(), Some(expected));
 }
 
 /// Compares the reports that a census has with fresh ones of the same `bundles`.
@@ -224,6 +242,9 @@ proptest! {
             apply(&mut state, LogPosition { term: 1, index }, command).unwrap();
             now = command.at;
             follower.check(&state, now, &[]);
+        }
+        if state.count(Table::Audit) > 0 {
+            crate::trail_index::check(&state);
         }
         for (hours, millisecond, days_ago) in waits {
             now = Timestamp((now.0 / HOUR_MS + hours) * HOUR_MS + millisecond);

@@ -3,25 +3,21 @@
 //! This file writes a mode into the compliance policy. Reading it back is left to the domain, which also answers the agents.
 
 use std::borrow::Borrow;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::compliance::mode::AgentMode;
 use strongroom_domain::compliance::policy::asks_for_pin;
 use strongroom_domain::policy::patterns::{is_of_people, is_of_units};
+use strongroom_domain::reports::kept::ModeCounts;
 use strongroom_values::ids::Invalid;
 use strongroom_values::words::Protector;
-use tokio::time::timeout;
 
 use crate::service::ServiceError;
-use crate::service::compliance::modes::ModeCounts;
 use crate::web::oversight::rules::{PolicyKind, count_modes};
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
 
-/// Longest wait for the numbers of computers. The page does without them.
-const PATIENCE: Duration = Duration::from_secs(2);
 /// The value in a form for a group that has no mode of its own.
 const SAME_AS_ALL: &str = "same";
 
@@ -49,12 +45,14 @@ pub(super) struct ModeRow {
 impl ModeTable {
     pub async fn read(v: &PageRequest, reveals: &Value, compliance: &Value) -> Result<Self, ServiceError> {
         let policy = parsed(compliance)?;
-        let counted = timeout(PATIENCE, count_modes(v.overseer()?)).await.ok().and_then(Result::ok);
+        let counted = count_modes(v.overseer()?).await.ok().flatten();
         let row = |group: &str, priority, mode| ModeRow {
             group: group.to_owned(),
             priority,
             mode,
-            counts: counted.as_ref().map(|counted| counts_of(v, counted, group, mode)).unwrap_or_default(),
+            counts: counted
+                .as_ref()
+                .map_or_else(|| vec![v.t("modes.uncounted")], |counted| counts_of(v, counted, group, mode)),
         };
         let mut rows = vec![row("", None, Some(policy.default_mode()))];
         rows.extend(

@@ -1,6 +1,7 @@
 //! Many keys with one approval. Ann is the desk.
 
 use strongroom_domain::callers::source::Source;
+use strongroom_domain::computers::Computer;
 use strongroom_domain::computers::devices::agent_record::RecoveryCause;
 use strongroom_domain::computers::reported::agent::AgentReport;
 use strongroom_domain::policy;
@@ -75,7 +76,8 @@ impl Fleet {
     }
 
     fn rotations(&self) -> u64 {
-        wave::count_rotations(&self.replica.state, None).unwrap().0
+        let computers: Vec<Computer> = self.replica.state.all().unwrap();
+        computers.iter().filter(|computer| computer.rotation_owed_since.is_some()).count() as u64
     }
 }
 
@@ -240,7 +242,10 @@ fn the_scopes_of_desk_and_approver_hold() {
         ["PC-1", "PC-2"].map(|name| select::named(state, &members, name).unwrap()),
         [Some(id("PC-1")), None]
     );
-    let found = |members, texts| Filter::new(members, &policy, texts).unwrap().step(state, None).unwrap().0;
+    let found = |members, texts| {
+        let filter = Filter::new(members, &policy, texts).unwrap();
+        Vec::from_iter(state.all().unwrap().into_iter().filter(|own| filter.matches(own)).map(|own| own.id))
+    };
     assert_eq!(found(members, ["*", "", ""]), [id("PC-1")]);
     assert_eq!(found(Default::default(), ["pc-?", "", ""]), [id("PC-1"), id("PC-2")]);
     assert!(found(Default::default(), ["PC-2", "east", ""]).is_empty());

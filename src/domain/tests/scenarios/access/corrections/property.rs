@@ -103,6 +103,7 @@ proptest! {
         // Keys that move, and machines that go, are a good test of the kept figures too.
         let (secrets, mut census) = (fleet.secrets(), Follower::default());
         census.check(&fleet.replica.state, fleet.now, &[]);
+        crate::trail_index::check(&fleet.replica.state);
         for next in order.iter().take(imports.len()) {
             fleet.undo(imports.remove(next.index(imports.len())));
             census.check(&fleet.replica.state, fleet.now, &[]);
@@ -122,6 +123,7 @@ proptest! {
             .into_iter()
             .for_each(|machine| fleet.retire_and_purge(machine));
         census.check(&fleet.replica.state, fleet.now, &[1, 60]);
+        crate::trail_index::check(&fleet.replica.state);
         fleet.salvage_all(&old_disks);
         prop_assert_eq!(fleet.keys(), NONE);
     }
