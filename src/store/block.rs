@@ -7,8 +7,8 @@
 //!
 //! The key of a block is its *bound*, the last key that it may hold. It holds every row behind the previous
 //! bound. So the block of a key is the first one whose bound is not smaller, a full block is split by adding
-//! one before it, and an empty one is removed without touching another. The last block has the bound
-//! [`LAST_BOUND`].
+//! one before it, and an empty one is removed without touching another. A key behind all bounds
+//! begins a block with the bound [`LAST_BOUND`].
 
 use std::iter::Peekable;
 use std::ops::Bound;

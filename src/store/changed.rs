@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_values::ids::LogPosition;
 
 use crate::StoreError;
+use crate::database::DatabaseId;
 use crate::format::Payload;
 use crate::log::Log;
 use crate::state_store::StateStore;
@@ -54,36 +55,51 @@ impl ChangedKeys {
 pub struct Bookmark {
     position: LogPosition,
     /// A repair changes rows without any entry, but it makes a new database.
-    database: String,
+    database: DatabaseId,
+}
+
+impl Bookmark {
+    /// Whether only the entries of the log lie between the two states.
+    pub fn has_database_of(&self, other: &Self) -> bool {
+        self.database == other.database
+    }
 }
 
 impl View {
     /// The bookmark of this state.
     pub fn bookmark(&self) -> Bookmark {
-        Bookmark { position: self.position.unwrap_or_default(), database: self.database.name() }
+        Bookmark { position: self.position.unwrap_or_default(), database: self.database.id() }
     }
 }
 
 impl StateStore {
-    /// As [`StateStore::take_changes`], but with all changes since `bookmark`, which are read from `log`. If it cannot tell, all
+    /// As [`StateStore::take_changes`], but with the changes of `tables` since `bookmark`, which are read from `log`. If it cannot tell, all
     /// rows count as changed. Blocks.
     ///
     /// # Errors
     /// [`StoreError::Log`], [`StoreError::Entry`], [`StoreError::Closed`].
-    pub fn changes_since(&self, bookmark: &Bookmark, log: &Log) -> Result<(ChangedKeys, View), StoreError> {
+    pub fn changes_since(
+        &self,
+        bookmark: &Bookmark,
+        tables: &[u8],
+        log: &Log,
+    ) -> Result<(ChangedKeys, View), StoreError> {
         let (_, view) = self.take_changes()?;
         let (from, now) = (bookmark.position, view.bookmark());
         let purged = log.state().map_err(StoreError::Log)?.purged;
         let is_in_log =
             Some(from) >= purged && from <= now.position && log.holds(from).map_err(StoreError::Log)?;
-        if !is_in_log || bookmark.database != now.database {
+        if !is_in_log || !bookmark.has_database_of(&now) {
             return Ok((ChangedKeys::default(), view));
         }
         let (mut changed, mut entries) = (ChangedKeys { is_listed: true, keys: Vec::new() }, 0);
         for entry in log.entries(from.index + 1, now.position.index + 1, READ_BYTES) {
             let (position, record) = entry.map_err(StoreError::Log)?;
             if let Payload::Decision(decision) = Payload::of_entry(position, &record)? {
-                decision.rows().for_each(|(key, _)| changed.note(key));
+                decision
+                    .rows()
+                    .filter(|(key, _)| tables.contains(&key[0]))
+                    .for_each(|(key, _)| changed.note(key));
             }
             entries += 1;
             if !changed.is_listed {
@@ -100,8 +116,12 @@ impl StateStore {
     /// # Errors
     /// [`StoreError::Closed`].
     pub fn has_outrun(&self, bookmark: &Bookmark) -> Result<bool, StoreError> {
-        let snapshot = self.snapshots().newest().and_then(|file| file.position());
-        Ok(snapshot > Some(bookmark.position) || self.view()?.database.name() != bookmark.database)
+        let (snapshot, now) =
+            (self.snapshots().newest().and_then(|file| file.position()), self.view()?.bookmark());
+        // A snapshot that is being installed is ahead of any bookmark.
+        let is_passed =
+            snapshot.is_some_and(|snapshot| bookmark.position < snapshot && snapshot <= now.position);
+        Ok(is_passed || !bookmark.has_database_of(&now))
     }
 }
 

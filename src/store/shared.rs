@@ -71,6 +71,8 @@ struct CurrentState {
     index: Index,
     memtable: Memtable,
     changed: ChangedKeys,
+    /// How many rows of each table have changed since the state was opened.
+    table_changes: [u64; 256],
     /// The digests after the last entries, the newest last.
     recent: VecDeque<Digest>,
     /// The failure that ended applying, if there was one.
@@ -87,6 +89,7 @@ impl CurrentState {
             index,
             memtable: Memtable::new(only_rows),
             changed: ChangedKeys::default(),
+            table_changes: [0; 256],
             recent: VecDeque::new(),
             failure: None,
             suspicion: None,
@@ -164,7 +167,10 @@ impl SharedState {
         self.work.written_rows.inc_by(effect.changes.len() as u64);
         self.work.written_bytes.inc_by(changed_bytes(&effect.changes) as u64);
         let mut state = self.lock();
-        effect.changes.keys().for_each(|key| state.changed.note(key));
+        for key in effect.changes.keys() {
+            state.changed.note(key);
+            state.table_changes[usize::from(key[0])] += 1;
+        }
         state.index.announce(&effect.entries);
         effect.changes.append(&mut effect.entries);
         state.memtable.put(&effect.changes);
@@ -187,6 +193,11 @@ impl SharedState {
         let mut state = self.lock();
         let view = state.view(&self.work)?.of(Reader::Census);
         Ok((state.changed.take(), view))
+    }
+
+    pub fn view_with_changes(&self, table: u8) -> Result<(View, u64), StoreError> {
+        let state = self.lock();
+        Ok((state.view(&self.work)?, state.table_changes[usize::from(table)]))
     }
 
     /// Notes the space on the disk, which bounds the next generations.

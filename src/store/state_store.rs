@@ -251,6 +251,12 @@ impl StateStore {
         self.0.shared.view()
     }
 
+    /// The state as it is now, and a number that is the same for two states of one [database](crate::changed::Bookmark::has_database_of)
+    /// only if they have the same rows in `table`.
+    pub fn view_with_changes(&self, table: u8) -> Result<(View, u64), StoreError> {
+        self.0.shared.view_with_changes(table)
+    }
+
     /// The rows that have changed since the last call, and the state right after those changes. Only one reader
     /// can follow them.
     pub fn take_changes(&self) -> Result<(ChangedKeys, View), StoreError> {

@@ -5,14 +5,14 @@
 //! the others, and reads all those that the index does not cover.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use strongroom_trail::ChainHead;
 use strongroom_values::ids::{KeyId, Role, UserName};
 use strongroom_values::typed::lower;
 
 use super::query::{Filter, Window, names_of};
-use super::whereabouts::Whereabouts;
+pub use super::whereabouts::KeysThatLeft;
+use super::whereabouts::{Whereabouts, hash_of};
 use super::{AuditEvent, AuditRecord, audit_head_at};
 use crate::audit::{self, Event as _};
 use crate::filing::KeyEvent;
@@ -50,7 +50,7 @@ struct Chunk {
 
 /// What a record is found by.
 #[derive(Hash)]
-enum Term {
+enum TrailTerm {
     /// In lower case.
     Machine(String),
     /// The name without the domain, in lower case.
@@ -62,7 +62,7 @@ enum Term {
     Kind(u8),
 }
 
-impl Term {
+impl TrailTerm {
     fn user(name: &str) -> Self {
         Self::User(lower(name.rsplit('\\').next().unwrap_or(name)))
     }
@@ -71,9 +71,9 @@ impl Term {
         Self::Key(id.0.as_fields().0)
     }
 
-    /// Its posting in the first group of a chunk. Terms that collide on purpose only make a search read their records.
+    /// Its posting in the first group of a chunk.
     fn posting(&self) -> u32 {
-        (BuildHasherDefault::<DefaultHasher>::new().hash_one(self) as u32) << GROUP_BITS
+        hash_of(self) << GROUP_BITS
     }
 }
 
@@ -100,7 +100,7 @@ impl TrailIndex {
             let by = (previous.replace(caller) != Some(caller)).then_some(&record.by);
             let actors = record.event.facts().actor.into_iter().chain(by).flat_map(names_of);
             let terms =
-                actors.map(|name| Term::Actor(name.to_ascii_lowercase())).chain(terms_of(&record.event));
+                actors.map(|name| TrailTerm::Actor(name.to_ascii_lowercase())).chain(terms_of(&record.event));
             chunk.postings.extend(terms.map(|term| term.posting() | group));
         }
         self.chunks.back_mut().into_iter().for_each(Chunk::sort);
@@ -114,13 +114,19 @@ impl TrailIndex {
         Ok(true)
     }
 
-    /// The parts of the trail that may have a record for `filter`, in order. `None` if any record may be one.
-    pub fn places(&self, rows: &dyn Rows, filter: &Filter) -> Result<Option<Vec<Window>>, StateError> {
-        let Some(terms) = terms_for(rows, filter)? else { return Ok(None) };
+    /// The parts of the trail that may have a record for `filter`, in order. `None` if any record may be one. `left`
+    /// counts only if the filter has machines.
+    pub fn places(
+        &self,
+        rows: &dyn Rows,
+        filter: &Filter,
+        left: &KeysThatLeft,
+    ) -> Result<Option<Vec<Window>>, StateError> {
+        let Some(terms) = terms_for(rows, filter, left)? else { return Ok(None) };
         if !self.is_of(rows)? {
             return Ok(None);
         }
-        let wanted = BTreeSet::from_iter(terms.iter().map(Term::posting));
+        let wanted = BTreeSet::from_iter(terms.iter().map(TrailTerm::posting));
         let mut places =
             vec![Window { after: 0, to: self.after }, Window { after: self.head.sequence, to: u64::MAX }];
         for Chunk { after, postings } in &self.chunks {
@@ -175,7 +181,7 @@ impl Chunk {
 }
 
 /// The terms of everything in `event` that a [`Filter`] compares, apart from who has caused it.
-fn terms_of(event: &AuditEvent) -> Vec<Term> {
+fn terms_of(event: &AuditEvent) -> Vec<TrailTerm> {
     let facts = event.facts();
     let (mut machines, mut users) = (Vec::from_iter(facts.machine), Vec::from_iter(facts.user));
     match event {
@@ -188,19 +194,25 @@ fn terms_of(event: &AuditEvent) -> Vec<Term> {
         }
         _ => {}
     }
-    let mut terms = vec![Term::Kind(event.kind() as u8)];
-    terms.extend(machines.into_iter().map(|id| Term::Machine(lower(id.as_str()))));
-    terms.extend(users.into_iter().map(|user| Term::user(user.name())));
-    terms.extend(facts.key_id.iter().chain(facts.other_keys).map(Term::key));
+    let mut terms = vec![TrailTerm::Kind(event.kind() as u8)];
+    terms.extend(machines.into_iter().map(|id| TrailTerm::Machine(lower(id.as_str()))));
+    terms.extend(users.into_iter().map(|user| TrailTerm::user(user.name())));
+    terms.extend(facts.key_id.iter().chain(facts.other_keys).map(TrailTerm::key));
     terms
 }
 
 /// Terms of which each record for `filter` has one. They are those of its narrowest condition that is no part of a name.
-fn terms_for(rows: &dyn Rows, filter: &Filter) -> Result<Option<Vec<Term>>, StateError> {
+fn terms_for(
+    rows: &dyn Rows,
+    filter: &Filter,
+    left: &KeysThatLeft,
+) -> Result<Option<Vec<TrailTerm>>, StateError> {
     let is_exact = |is_whole: bool| is_whole || !filter.is_partial;
     if !filter.machines.is_empty() && is_exact(filter.whole.machine) {
-        let Whereabouts { names, keys } = Whereabouts::of(rows, &filter.machines)?;
-        return Ok(Some(names.into_iter().map(Term::Machine).chain(keys.iter().map(Term::key)).collect()));
+        let Whereabouts { names, keys } = Whereabouts::of(rows, &filter.machines, left)?;
+        return Ok(Some(
+            names.into_iter().map(TrailTerm::Machine).chain(keys.iter().map(TrailTerm::key)).collect(),
+        ));
     }
     let key =
         filter.key_id.as_ref().and_then(|prefix| u32::from_str_radix(prefix.digits().get(..8)?, 16).ok());
@@ -210,10 +222,12 @@ fn terms_for(rows: &dyn Rows, filter: &Filter) -> Result<Option<Vec<Term>>, Stat
         |who: &str| filter.is_partial && Role::ALL.iter().any(|role| who.eq_ignore_ascii_case(role.as_str()));
     let actor = filter.actor.as_deref().filter(|who| is_exact(filter.whole.actor) && !is_role(who));
     let one = key
-        .map(Term::Key)
-        .or(user.map(Term::user))
-        .or(actor.map(|who| Term::Actor(who.to_ascii_lowercase())));
-    let terms = one
-        .map_or_else(|| filter.kinds.iter().map(|kind| Term::Kind(*kind as u8)).collect(), |one| vec![one]);
+        .map(TrailTerm::Key)
+        .or(user.map(TrailTerm::user))
+        .or(actor.map(|who| TrailTerm::Actor(who.to_ascii_lowercase())));
+    let terms = one.map_or_else(
+        || filter.kinds.iter().map(|kind| TrailTerm::Kind(*kind as u8)).collect(),
+        |one| vec![one],
+    );
     Ok(Some(terms).filter(|terms| !terms.is_empty()))
 }

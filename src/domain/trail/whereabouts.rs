@@ -4,6 +4,7 @@
 //! own computer, look at it, and move it back unseen.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
 use strongroom_values::ids::{KeyId, MachineId};
 use strongroom_values::typed::lower;
@@ -40,6 +41,40 @@ pub(crate) fn machines_of_key(
     Ok(machines)
 }
 
+/// The keys that have left each machine: the pasts of all keys, the other way round.
+#[derive(Debug, Default)]
+pub struct KeysThatLeft(Vec<(u32, KeyId)>);
+
+impl KeysThatLeft {
+    /// Reads the whole table [`KeyPast`](crate::state::Table::KeyPast). Most keys that were imported from Intune have a row there.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read(rows: &dyn Rows) -> Result<Self, StateError> {
+        let (mut left, mut after) = (Vec::new(), None);
+        while let page = rows.rows::<Keyed<KeyPast>>(&[], after.as_deref(), PAGE_PASTS)?
+            && let Some(last) = page.last()
+        {
+            for past in &page {
+                let id = uuid::Uuid::from_slice(&past.key).map_err(|error| StateError(error.into()))?;
+                left.extend(
+                    past.machines.iter().map(|machine| (hash_of(&lower(machine.as_str())), KeyId(id))),
+                );
+            }
+            after = Some(last.key.clone());
+        }
+        left.sort_unstable();
+        Ok(Self(left))
+    }
+
+    /// Those of the machine whose id is `name` in lower case, and rarely others.
+    fn of(&self, name: &String) -> impl Iterator<Item = KeyId> {
+        let hash = hash_of(name);
+        let from = &self.0[self.0.partition_point(|(own, _)| *own < hash)..];
+        from.iter().take_while(move |(own, _)| *own == hash).map(|(_, key)| *key)
+    }
+}
+
 /// The reverse of [`machines_of_key`]: each request that it relates to some machines has one of these names or keys.
 pub(crate) struct Whereabouts {
     /// In lower case.
@@ -48,8 +83,8 @@ pub(crate) struct Whereabouts {
 }
 
 impl Whereabouts {
-    /// Those of the machines with these `ids`, in any case. This reads the pasts of all keys that have one.
-    pub fn of(rows: &dyn Rows, ids: &[String]) -> Result<Self, StateError> {
+    /// Those of the machines with these `ids`, in any case.
+    pub fn of(rows: &dyn Rows, ids: &[String], left: &KeysThatLeft) -> Result<Self, StateError> {
         let (mut names, mut keys) = (BTreeSet::from_iter(ids.iter().map(|id| lower(id))), Vec::new());
         let mut known = Vec::from_iter(ids.iter().filter_map(|id| MachineId::try_from(id.clone()).ok()));
         for name in ids.iter().filter_map(|id| MachineId::called(id).ok()) {
@@ -62,17 +97,8 @@ impl Whereabouts {
             names.extend(computer.access.former_ids.iter().map(|id| lower(id.as_str())));
             keys.extend(computers::keys::stored::first_keys_of(rows, id, usize::MAX)?);
         }
-        let mut after = None;
-        while let page = rows.rows::<Keyed<KeyPast>>(&[], after.as_deref(), PAGE_PASTS)?
-            && let Some(last) = page.last()
-        {
-            for past in
-                page.iter().filter(|past| past.machines.iter().any(|id| names.contains(&lower(id.as_str()))))
-            {
-                let id = uuid::Uuid::from_slice(&past.key).map_err(|error| StateError(error.into()))?;
-                keys.extend(computers::key(rows, KeyId(id))?);
-            }
-            after = Some(last.key.clone());
+        for id in names.iter().flat_map(|name| left.of(name)) {
+            keys.extend(computers::key(rows, id)?);
         }
         let mut ids = BTreeSet::from_iter(keys.iter().map(|key| key.id));
         for key in keys {
@@ -80,6 +106,11 @@ impl Whereabouts {
         }
         Ok(Self { names, keys: ids })
     }
+}
+
+/// Values that collide on purpose only make a search read more.
+pub(super) fn hash_of(value: &impl Hash) -> u32 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value) as u32
 }
 
 /// The keys that have the id `id`, or had it before a correction gave them another.

@@ -30,7 +30,7 @@ pub(super) async fn rehearse(node: &Node, backup: Backup, scratch: &Path) -> Res
     let scratch = scratch.to_owned();
     let (sample, contents, directory) = apart(move || {
         // More than a restore needs: the node may write a snapshot and a backup meanwhile.
-        check_space(&scratch, 6 * backup.snapshot.bytes())?;
+        check_space(&scratch, 7 * backup.snapshot.bytes())?;
         let mut contents = BackupContents::verify(backup)?;
         // A plugin that hangs would block a thread of the running node, for a keyring that is thrown away.
         contents.recipients.retain(|recipient| plugin_of(recipient).is_none());

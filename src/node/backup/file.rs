@@ -1,13 +1,13 @@
 //! The backup file.
 //!
 //! ```text
-//! strongroom backup 1   a line, with the version of this layout
+//! strongroom backup 2   a line, with the version of this layout
 //! {"cluster":…}         a line: the signed manifest, which names the hash of the snapshot and carries the CA
 //! snapshot              see `store::snapshot`
 //! ```
 //!
-//! Nothing is compressed. So one key is read without unpacking the file, and backup software finds the blocks
-//! that two backups share.
+//! Each block of the snapshot is compressed by itself. So one key is read without unpacking the file, and backup software
+//! finds the blocks that two backups share. Version 1 differs only in its snapshot, which is not compressed.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
@@ -23,7 +23,7 @@ use super::BackupError;
 use crate::raft::{Node, NodeError, now};
 
 const MAGIC: &str = "strongroom backup ";
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 /// Longest heading: the manifest has up to eight certificates.
 const HEADING_MAX_BYTES: u64 = 128 * 1024;
 /// Bytes that are copied at once.
@@ -138,7 +138,9 @@ impl Backup {
         let (version, manifest) = rest.split_once('\n').unwrap_or_default();
         let damaged = |why: &str| BackupError::Damaged(why.to_owned());
         match version.parse() {
-            Ok(VERSION) => serde_json::from_str(manifest).map_err(|_| damaged("its header cannot be read")),
+            Ok(1..=VERSION) => {
+                serde_json::from_str(manifest).map_err(|_| damaged("its header cannot be read"))
+            }
             Ok(version) if version > VERSION => Err(BackupError::Newer),
             _ if version.ends_with('\r') => Err(damaged(
                 "it was copied in text mode instead of binary mode, which changed its line endings",

@@ -65,13 +65,13 @@ pub(crate) async fn restore_as(
 }
 
 impl BackupContents {
-    /// Checks that the file system of `path` has space for a restore: two snapshots, a database of twice that
-    /// size, and some log.
+    /// Checks that the file system of `path` has space for a restore: two snapshots, a database of three times
+    /// that size, and some log.
     ///
     /// # Errors
     /// [`StoreError::DiskFull`], [`StoreError::Io`].
     pub fn check_space(&self, path: &std::path::Path) -> Result<(), StoreError> {
-        super::folder::check_space(path, 4 * self.snapshot().bytes())
+        super::folder::check_space(path, 5 * self.snapshot().bytes())
     }
 }
 

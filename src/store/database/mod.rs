@@ -9,7 +9,7 @@ use std::ops::{Bound, Deref, RangeBounds, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use sled::{Db, IVec};
@@ -48,6 +48,9 @@ const LOCK_RETRY: Duration = Duration::from_millis(10);
 /// A key that needs no allocation if it is of the usual length.
 pub(super) type ShortKey = SmallVec<u8, 64>;
 
+/// See [`Database::id`].
+pub(super) type DatabaseId = (String, Option<SystemTime>);
+
 /// One sled database. Clones share it.
 #[derive(Clone)]
 pub(super) struct Database(Arc<Parts>);
@@ -58,6 +61,8 @@ pub(super) struct Parts {
     pub filter: RowFilter,
     recent: RecentBlocks,
     path: PathBuf,
+    /// That of its folder, if the file system knows it.
+    created_at: Option<SystemTime>,
     cache_bytes: u64,
     /// [`Applied::bytes`], as it was last read or written.
     row_bytes: AtomicU64,
@@ -95,6 +100,7 @@ impl Database {
                         filter,
                         recent: RecentBlocks::default(),
                         path: path.into(),
+                        created_at: path.metadata().and_then(|folder| folder.created()).ok(),
                         cache_bytes,
                         row_bytes: AtomicU64::new(0),
                     })));
@@ -261,9 +267,9 @@ impl Database {
         self.cache_bytes / FILTER_SHARE
     }
 
-    /// The name of its folder, which no other database of the node has had.
-    pub fn name(&self) -> String {
-        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    /// Tells it from the other databases that the node has had. The name of the folder may come again after damage.
+    pub fn id(&self) -> DatabaseId {
+        (self.path.file_name().unwrap_or_default().to_string_lossy().into_owned(), self.created_at)
     }
 
     /// Bytes on disk.

@@ -10,7 +10,7 @@ use crate::StoreError;
 use crate::files::create_file;
 
 /// Size of a fresh database, in lengths of the snapshot file that fills it.
-const DATABASE_SHARE: u64 = 4;
+const DATABASE_SHARE: u64 = 3;
 /// Bytes that must stay free for the log and the database in use.
 const SPARE_BYTES: u64 = 32 * 1024 * 1024;
 

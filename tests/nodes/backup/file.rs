@@ -107,7 +107,7 @@ async fn each_verification_depth_finds_its_kind_of_damage() {
     refused(&test, "backup verify saved --depth keys", 2, "--identity");
     refused(&test, "backup verify node-1/node.toml", 1, "not a Strongroom backup");
     refused(&test, "backup verify node-1", 2, "not a regular file");
-    fs::write(&copy, "strongroom backup 2\n").expect("written");
+    fs::write(&copy, "strongroom backup 3\n").expect("written");
     refused(&test, "backup verify copy", 1, "newer release");
 }
 

@@ -154,6 +154,7 @@ impl CensusKeeper {
         self.read_rules(rows)?;
         if self.recount == Recount::Due {
             self.recount = Recount::Of(1..last_number(tables)?.saturating_add(1));
+            self.waiting.clear();
             // Those that get no number again are not in the state any more.
             Arc::make_mut(&mut self.census).forget_numbers();
         }

@@ -8,7 +8,7 @@ use strongroom_domain::reveals::RevealEvent;
 use strongroom_domain::state::StateExt as _;
 use strongroom_domain::state::memory::Memory;
 use strongroom_domain::state::rows::number_key;
-use strongroom_domain::trail::index::TrailIndex;
+use strongroom_domain::trail::index::{KeysThatLeft, TrailIndex};
 use strongroom_domain::trail::query::{Filter, Window};
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
 
@@ -67,7 +67,8 @@ pub fn check(state: &Memory) {
             }
             found
         };
-        let places = index.places(&state, &filter).unwrap().map(Into::into);
+        let places =
+            index.places(&state, &filter, &KeysThatLeft::read(&state).unwrap()).unwrap().map(Into::into);
         assert_eq!(read(&Filter { places, ..filter.clone() }), read(&filter), "{filter:?}");
     }
 }

@@ -15,7 +15,7 @@ use crate::state::StateExt as _;
 use crate::state::memory::Memory;
 use crate::state::memory::rows_read;
 use crate::state::rows::number_key;
-use crate::trail::index::TrailIndex;
+use crate::trail::index::{KeysThatLeft, TrailIndex};
 use crate::trail::tests::{chain, events, every_event, record_of, reveal};
 use crate::trail::{AuditEvent, AuditRecord};
 
@@ -141,11 +141,17 @@ fn with_the_index_a_search_reads_as_much_of_a_long_trail_as_of_a_short_one() {
     for numbers in [0..1_000, 6..9_006] {
         let (mut rows, records) = trail(&Vec::from_iter(numbers.clone().map(imported)));
         rows.put(&Heads { audit: records.last().unwrap().head(), ..Heads::default() });
-        assert_eq!(index.places(&rows, &filter).unwrap().is_none(), numbers.start > 0);
+        assert_eq!(
+            index.places(&rows, &filter, &KeysThatLeft::default()).unwrap().is_none(),
+            numbers.start > 0
+        );
         while index.step(&rows).unwrap() {}
         let last = Filter { user_name: Some(format!("USER{}", numbers.end - 100)), ..Filter::default() };
         for (filter, place) in [(filter.clone(), 70 - numbers.start), (last, records.len() - 100)] {
-            let filter = Filter { places: index.places(&rows, &filter).unwrap().map(Into::into), ..filter };
+            let filter = Filter {
+                places: index.places(&rows, &filter, &KeysThatLeft::default()).unwrap().map(Into::into),
+                ..filter
+            };
             let whole = Window { after: 0, to: records.len() as u64 };
             let search = || assert_eq!(read(&rows, whole, &filter, true), [records[place].clone()]);
             assert!(rows_read(search) <= 32);

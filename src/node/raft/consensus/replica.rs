@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use strongroom_domain::cluster::{self, ClusterRecord};
 use strongroom_domain::reports::kept::ChangedRows;
+use strongroom_domain::state::Table;
 use strongroom_domain::state::features::{self, FeatureLevel};
 use strongroom_replication::storage::blocking::run_blocking;
 use strongroom_store::changed::Bookmark;
@@ -35,11 +36,18 @@ impl Consensus {
     /// The rows that have changed since the last call, or else since `bookmark`, and the state right after those changes.
     pub(crate) fn take_changes(&self, bookmark: Option<&Bookmark>) -> Result<(ChangedRows, View), NodeError> {
         let (store, log) = (&self.storage().state_store, &self.storage().log);
-        let (changed, view) =
-            bookmark.map_or_else(|| store.take_changes(), |mark| store.changes_since(mark, log))?;
+        let (changed, view) = bookmark.map_or_else(
+            || store.take_changes(),
+            |mark| store.changes_since(mark, &ChangedRows::TABLES.map(|table| table as u8), log),
+        )?;
         // If they cannot be told, all rows count as changed.
         let listed = changed.listed().and_then(|rows| ChangedRows::of(rows, &view).ok());
         Ok((listed.unwrap_or_default(), view))
+    }
+
+    /// See [`StateStore::view_with_changes`](strongroom_store::state_store::StateStore::view_with_changes).
+    pub(crate) fn view_with_changes(&self, table: Table) -> Result<(View, u64), NodeError> {
+        Ok(self.storage().state_store.view_with_changes(table as u8)?)
     }
 
     /// See [`StateStore::has_outrun`](strongroom_store::state_store::StateStore::has_outrun).

@@ -120,10 +120,11 @@ impl Service {
         let head = checkpoint.seq;
         let asked = window(&request, head)?;
         let end = if request.newest_first { asked.after } else { asked.to };
-        let index = self.trail_index.clone();
+        let (index, node) = (self.trail_index.clone(), self.node.clone());
         let read = move |view: &View| {
-            let filter = Filter { places: index.places(view, &filter)?, ..filter };
-            Ok((asked.within(view, &filter)?, filter, audit::audit_expiry(view)?.last))
+            let window = asked.within(view, &filter)?;
+            let filter = Filter { places: index.places(&node, window, &filter)?, ..filter };
+            Ok((window, filter, audit::audit_expiry(view)?.last))
         };
         let (window, filter, expired_now) = self.read_state(read).await?;
         if expired_now != expired {
