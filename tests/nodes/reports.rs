@@ -281,15 +281,18 @@ async fn after_a_kill_the_census_reads_only_the_computers_that_have_changed_sinc
     let (first, later) = all.split_at(SAVED as usize);
     assert_all_taken(&importer.put_compliance_many(first).await.expect("taken"), SAVED);
     let saved = test.cluster.layout().node(1).expect("a node").data_path().join("census");
-    wait_until(|| saved.exists()).await;
+    let deadline = tokio::time::Instant::now() + SOON;
+    while !saved.exists() {
+        assert!(tokio::time::Instant::now() < deadline, "the census is not saved");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     importer.put_compliance_many(later).await.expect("taken");
     test.cluster.kill(1).await.expect("killed");
     test.cluster.start(1).await.expect("comes back");
-    let resumed = || {
-        test.log_lines(1).into_iter().find(|line| line.to_string().contains("the saved census is brought"))
-    };
-    wait_until(|| resumed().is_some()).await;
-    let line = resumed().expect("it was logged");
+    let resumed = "the saved census is brought up to date";
+    test.logs(1, resumed).await;
+    let line =
+        test.log_lines(1).into_iter().find(|line| line.to_string().contains(resumed)).expect("it was logged");
     assert!(line["machines"].as_u64().is_some_and(|machines| (3..100).contains(&machines)), "{line}");
     let client = test.client("officer", &[1]);
     let (header, kept) = whole(&client, &details()).await;

@@ -92,9 +92,9 @@ async fn each_verification_depth_finds_its_kind_of_damage() {
     write(&backup, &snapshot);
     refused(&test, "backup verify copy --depth file", 1, "signature");
 
-    // A node with bad memory signs a wrong row.
+    // A node with bad memory signs a wrong row. The last bytes of a block are not compressed.
     let (rows, hash) = snapshot.split_last_chunk_mut::<32>().expect("a hash");
-    *rows.last_mut().expect("a row") ^= 1;
+    rows[rows.len() - size_of::<u64>() - 1] ^= 1;
     hash.copy_from_slice(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, rows).as_ref());
     backup.manifest =
         Signed::new(Manifest { sha256: *hash, ..backup.manifest.statement }, &tls).expect("signed");
