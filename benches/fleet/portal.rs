@@ -125,7 +125,7 @@ fn pages(size: Size) -> [(&'static str, Vec<String>); 5] {
         ),
         (
             "officer",
-            format!("/approvals /computer?name={id} /rules /rules/reveals /rules/compliance /exemptions /access /enrolment"),
+            format!("/approvals /computer?name={id} /rules /rules/reveals /rules/compliance /exemptions /access /enrolment /computers/unassigned"),
         ),
         ("operator", "/cluster".to_owned()),
     ]

@@ -152,10 +152,12 @@ test("a user who would get no key is not confirmed", async () => {
 });
 
 test("a large fleet is confirmed page by page", async (t) => {
-  const count = Number(process.env.STRONGROOM_PROPOSALS ?? 510);
+  const count = Number(process.env.STRONGROOM_PROPOSALS ?? 800);
+  const earlier = JSON.parse(await cluster.cli("officer", "machine", "unassigned", "--proposed", "--output", "json"));
+  for (const { machine } of earlier.machines) await cluster.cli("officer", "machine", "retire", machine);
   await propose(Array.from({ length: count }, (_, n) => 1000 + n));
   const page = await signedIn(cluster, "officer");
-  await page.goto(`${PAGE}?after=PC-0999`);
+  await page.goto(PAGE);
   const confirmed = [];
   const began = performance.now();
   for (let hasNext = true; hasNext; hasNext && (await press(page, "Next page"))) {
@@ -165,7 +167,8 @@ test("a large fleet is confirmed page by page", async (t) => {
     hasNext = (await page.getByRole("link", { name: "Next page" }).count()) > 0;
   }
   t.diagnostic(`${count} proposals took ${Math.round(performance.now() - began)} ms`);
-  assert.deepEqual([confirmed[0], confirmed.reduce((sum, own) => sum + own)], [500, count]);
+  const all = confirmed.reduce((sum, own) => sum + own);
+  assert.deepEqual([confirmed[0] >= 450 && confirmed[0] < 760, all], [true, count], confirmed.join());
   for (const n of [1000, 1499, 1500, 999 + count]) assert.ok(await gets(n));
 });
 

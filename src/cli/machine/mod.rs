@@ -283,6 +283,7 @@ async fn departed(client: &Client, printer: Printer) -> Result<(), Failure> {
             break;
         }
     }
+    machines.sort_by(|one, other| one.machine.cmp(&other.machine));
     let row = |own: &Departure| {
         let purge = if own.purge_asked_by.is_empty() {
             cell(own.purge_at_ms.map(day))
@@ -319,6 +320,7 @@ async fn lapsed(client: &Client, printer: Printer) -> Result<(), Failure> {
             break;
         }
     }
+    assignments.sort_by(|one, other| one.machine.cmp(&other.machine));
     let row = |own: &AssignmentFacts| {
         let why = if own.end_cause.is_empty() { "missing a key" } else { term(&own.end_cause) };
         vec![own.machine.clone(), own.user.clone(), day(own.last_seen_at_ms), why.to_owned()]
@@ -339,6 +341,7 @@ async fn unassigned(client: &Client, only_proposed: bool, printer: Printer) -> R
             break;
         }
     }
+    machines.sort_by(|one, other| one.machine.cmp(&other.machine));
     let row = |own: &UnassignedMachine| {
         let [name, serial, last, proposed] = [&own.name, &own.serial, &own.last_user, &own.user]
             .map(|text| cell(Some(text).filter(|text| !text.is_empty())));

@@ -12,7 +12,7 @@ use crate::state::memory::Memory;
 use crate::state::{Encode, Rows as _, State as _, StateError, Table};
 
 /// Only the names of computers are indexed.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Numbered {
     rows: BTreeMap<(u8, Vec<u8>), Bytes>,
     changed: Vec<(u8, Vec<u8>)>,

@@ -35,6 +35,7 @@ mod machines;
 mod many;
 mod membership;
 mod names;
+mod paging;
 mod places;
 pub mod policy;
 pub(crate) mod readiness;

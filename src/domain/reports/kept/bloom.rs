@@ -13,13 +13,11 @@ const BITS: usize = 8_192;
 pub(super) struct BloomFilter(#[serde(with = "serde_bytes")] Vec<u8>);
 
 impl BloomFilter {
-    pub fn of(places: Vec<usize>) -> Self {
-        let mut filter = Self(vec![0; BITS / 8]);
-        filter.add(places);
-        filter
+    pub fn empty() -> Self {
+        Self(vec![0; BITS / 8])
     }
 
-    pub fn add(&mut self, places: Vec<usize>) {
+    pub fn add(&mut self, places: impl IntoIterator<Item = usize>) {
         for place in places {
             self.0[place / 8] |= 1 << (place % 8);
         }

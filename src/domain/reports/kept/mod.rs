@@ -36,10 +36,12 @@ mod select;
 mod totals;
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
+use strongroom_rows::KeyedTables;
 use strongroom_values::ids::{LogPosition, Timestamp};
 
 use self::bloom::{substring_bits, whole_name_bits};
@@ -58,11 +60,10 @@ pub use self::totals::{COMBINATIONS_MAX, Figures};
 use super::MachineQuery;
 use super::census::TREND_WEEKS;
 use crate::compliance::{CompliancePolicy, ReportRules};
-use crate::computers::last_contact;
 use crate::computers::lookup::changes_until;
-use crate::computers::reported::StateAt;
+use crate::computers::reported::{LastContact, StateAt};
 use crate::reports::{Bundle, Condition};
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, StateError, ahead};
 
 /// A segment with more machines is split when it is next packed.
 const SEGMENT_MACHINES_MAX: usize = 128;
@@ -125,23 +126,27 @@ impl KeptCensus {
     }
 
     /// A copy whose lists are in the order of the reports at the time `past`. That reads two tables, and judges no machine.
-    /// `view` gives the rows for one segment.
+    /// `view` gives the rows for some hundred machines.
     ///
     /// # Errors
     /// The first error of `view` or of the storage.
-    pub fn with_reports_of<R: Rows, E: From<StateError>>(
+    pub fn with_reports_of<R: KeyedTables, E: From<StateError>>(
         &self,
         past: Timestamp,
         mut view: impl FnMut() -> Result<R, E>,
     ) -> Result<Self, E> {
+        let (mut times, mut next) = (Vec::new(), Some(0));
+        while let Some(first) = next {
+            next = ahead::page(&view()?, first, &mut |number, contact: LastContact, rows| {
+                times.resize(number as usize, Timestamp(0));
+                times.push(last_report_by(rows, &contact, past)?);
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
         let mut census = self.clone();
         for segment in &mut census.segments {
-            let rows = view()?;
-            let times = segment.ids().into_iter().map(|id| last_report_by(&rows, &id, past));
-            let mut times = times.collect::<Result<Vec<_>, _>>()?;
-            // `collect` has reused the allocation of the ids, which is three times as large.
-            times.shrink_to_fit();
-            *segment = Arc::new(segment.with_reports(times));
+            let time = |number: &u32| times.get(*number as usize).copied().unwrap_or_default();
+            *segment = Arc::new(segment.with_reports(segment.numbers.iter().map(time).collect()));
         }
         Ok(census)
     }
@@ -269,13 +274,9 @@ impl KeptCensus {
     }
 }
 
-/// The time of the last report by `past` of the machine with the row key `id`; 0 if there is none.
-fn last_report_by(rows: &dyn Rows, id: &[u8], past: Timestamp) -> Result<Timestamp, StateError> {
-    let Ok(machine) = String::from_utf8_lossy(id).parse() else { return Ok(Timestamp(0)) };
-    let contact = last_contact(rows, &machine)?;
-    let Some(said) = contact.as_ref().and_then(|contact| contact.said.as_ref()) else {
-        return Ok(Timestamp(0));
-    };
-    let changes = changes_until(rows, &machine, Some(said))?;
-    Ok(StateAt::then(&changes, contact.as_ref(), past).reported_at.unwrap_or_default())
+/// The time of the last report by `past` of the machine with this `contact`; 0 if there is none.
+fn last_report_by(rows: &dyn Rows, contact: &LastContact, past: Timestamp) -> Result<Timestamp, StateError> {
+    let Some(said) = &contact.said else { return Ok(Timestamp(0)) };
+    let changes = changes_until(rows, &contact.machine, Some(said))?;
+    Ok(StateAt::then(&changes, Some(contact), past).reported_at.unwrap_or_default())
 }

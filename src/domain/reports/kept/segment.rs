@@ -27,6 +27,10 @@ const NAMING: [TextKind; 3] = [TextKind::Identity, TextKind::Names, TextKind::Us
 pub struct Segment {
     /// The row key of the first machine.
     first: Vec<u8>,
+    /// What all row keys began with when it was made.
+    stem: Vec<u8>,
+    /// The [`head`] of each row key. They place most new machines without anything being unpacked.
+    heads: Vec<u32>,
     /// The least and the greatest [`name_key`].
     pub(super) name_keys: [Vec<u8>; 2],
     /// The least and the greatest rank in each [`LineOrder`], now.
@@ -73,11 +77,17 @@ impl Segment {
             std::array::from_fn(|kind| Texts::of(entries.iter().map(|entry| entry.texts[kind])));
         let [identity, names, users] = NAMING.map(|kind| &texts[kind as usize]);
         let cells: Vec<_> = identity.iter().map(identity_cells).collect();
+        let mut bloom = BloomFilter::empty();
+        add_names(&mut bloom, &cells, names.all(), users.all());
+        let (first, last) = (entries[0].id(), entries[entries.len() - 1].id());
+        let stem = &first[..first.iter().zip(last).take_while(|(one, other)| one == other).count()];
         let keys: Vec<_> = cells.iter().map(|[id, ..]| name_key(id)).collect();
         let marks: Vec<_> = entries.iter().map(|entry| entry.mark).collect();
         let reported_at: Vec<_> = entries.iter().map(|entry| entry.reported_at).collect();
         Self {
-            first: entries[0].id().to_vec(),
+            first: first.to_vec(),
+            stem: stem.to_vec(),
+            heads: entries.iter().map(|entry| head(stem, entry.id())).collect(),
             name_keys: [keys.iter().min(), keys.iter().max()].map(|key| key.cloned().unwrap_or_default()),
             ranks: ranks_of(&marks, &reported_at),
             numbers: entries.iter().map(|entry| entry.number).collect(),
@@ -86,7 +96,7 @@ impl Segment {
             combinations: entries.iter().map(|entry| entry.combination).collect(),
             reported_at,
             due_at: texts[TextKind::Times as usize].iter().map(due_at).min().unwrap_or_default(),
-            bloom: BloomFilter::of(bits_of(&cells, names.all(), users.all())),
+            bloom,
             packed: texts.each_ref().map(Texts::pack),
             patches: Vec::new(),
             has_former_names: false,
@@ -120,22 +130,25 @@ impl Segment {
         if self.patches.len() == PATCHES_MAX {
             self.pack();
         }
-        let (identities, times) =
-            (self.packed(TextKind::Identity).unpack(), entry.texts[TextKind::Times as usize]);
-        let identities = Vec::from_iter(identities.iter());
-        let found = identities.binary_search_by_key(&entry.id(), |identity| id_in(identity));
+        let (head, times) = (head(&self.stem, entry.id()), entry.texts[TextKind::Times as usize]);
+        let found = self.heads.binary_search(&head).and_then(|_| {
+            let identities = self.packed(TextKind::Identity).unpack();
+            let identities = Vec::from_iter(identities.iter());
+            let place = identities.binary_search_by_key(&entry.id(), |identity| id_in(identity))?;
+            self.has_former_names |= identities[place] != entry.texts[TextKind::Identity as usize];
+            Ok(place)
+        });
         let (Ok(place) | Err(place)) = found;
         let [identity, names, users] = NAMING.map(|kind| entry.texts[kind as usize]);
         if found.is_ok() {
             let has = |kind, text| self.packed(kind).unpack().iter().nth(place) == Some(text);
-            self.has_former_names = self.has_former_names
-                || !(identities[place] == identity
-                    && has(TextKind::Names, names)
-                    && has(TextKind::Users, users));
+            self.has_former_names =
+                self.has_former_names || !(has(TextKind::Names, names) && has(TextKind::Users, users));
             let (all_times, mut texts) = (self.packed(TextKind::Times).unpack(), [&[][..]; TEXT_KINDS]);
             let mut all_times = Vec::from_iter(all_times.iter());
             texts[TextKind::Times as usize] = all_times.remove(place);
             self.due_at = all_times.into_iter().map(due_at).min().unwrap_or(Timestamp(u64::MAX));
+            self.heads.remove(place);
             forget(&Entry {
                 number: self.numbers.remove(place),
                 mark: self.marks.remove(place),
@@ -144,6 +157,7 @@ impl Segment {
                 texts,
             });
         }
+        inserted(&mut self.heads, place, head);
         inserted(&mut self.numbers, place, entry.number);
         inserted(&mut self.marks, place, entry.mark);
         inserted(&mut self.combinations, place, entry.combination);
@@ -152,7 +166,7 @@ impl Segment {
         self.patches.push(Patch { place: place as u8, is_new: found.is_err(), texts });
 
         let cells = identity_cells(identity);
-        self.bloom.add(bits_of(&[cells], names, users));
+        add_names(&mut self.bloom, &[cells], names, users);
         widen(&mut self.name_keys, name_key(cells[0]));
         for (ranks, order) in self.ranks.iter_mut().zip(LineOrder::ALL) {
             widen(ranks, order.rank(entry.mark, entry.reported_at));
@@ -310,9 +324,20 @@ impl Packed {
     }
 }
 
+/// The four bytes of the row key `id` behind `stem`. Of two keys, the one with the smaller head comes first.
+fn head(stem: &[u8], id: &[u8]) -> u32 {
+    match id.strip_prefix(stem) {
+        Some(rest) => u32::from_be_bytes(std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0))),
+        None if id < stem => 0,
+        None => u32::MAX,
+    }
+}
+
 /// A vector that doubled would waste half of a column's memory.
 fn inserted<T>(column: &mut Vec<T>, place: usize, value: T) {
-    column.reserve_exact(1);
+    if column.len() == column.capacity() {
+        column.reserve_exact(PATCHES_MAX);
+    }
     column.insert(place, value);
 }
 
@@ -331,19 +356,21 @@ fn ranks_of(marks: &[Mark], reported_at: &[Timestamp]) -> [[u64; 2]; LineOrder::
     })
 }
 
-/// The bits of some machines in a Bloom filter. For the search, it has the folded names and users. For filters, it has substrings of
+/// Adds some machines to a Bloom filter. For the search, it has the folded names and users. For filters, it has substrings of
 /// ids and names, and whole account names, in lower case.
-fn bits_of(identity: &[[&str; 4]], names: &[u8], users: &[u8]) -> Vec<usize> {
-    let searched =
-        [(TextKind::Names, names), (TextKind::Users, users)].into_iter().flat_map(|(kind, text)| {
-            let names = text.split(|byte| *byte == b' ').filter(|name| !name.is_empty());
-            names.flat_map(move |name| substring_bits(kind, name).chain(whole_name_bits(kind, name)))
-        });
-    let labels: String =
-        identity.iter().flat_map(|[id, name, ..]| [id, name].map(|text| text.to_lowercase())).collect();
-    let accounts =
-        identity.iter().flat_map(|[.., users]| users.lines()).filter_map(|user| user.split_once('\\'));
-    let accounts =
-        accounts.flat_map(|(_, name)| whole_name_bits(TextKind::Identity, name.to_lowercase().as_bytes()));
-    searched.chain(substring_bits(TextKind::Identity, labels.as_bytes())).chain(accounts).collect()
+fn add_names(bloom: &mut BloomFilter, identity: &[[&str; 4]], names: &[u8], users: &[u8]) {
+    for (kind, text) in [(TextKind::Names, names), (TextKind::Users, users)] {
+        for name in text.split(|byte| *byte == b' ').filter(|name| !name.is_empty()) {
+            bloom.add(substring_bits(kind, name));
+            bloom.add(whole_name_bits(kind, name));
+        }
+    }
+    for [id, name, _, users] in identity {
+        for label in [id, name] {
+            bloom.add(substring_bits(TextKind::Identity, label.to_lowercase().as_bytes()));
+        }
+        for (_, account) in users.lines().filter_map(|user| user.split_once('\\')) {
+            bloom.add(whole_name_bits(TextKind::Identity, account.to_lowercase().as_bytes()));
+        }
+    }
 }

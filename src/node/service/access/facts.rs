@@ -15,11 +15,10 @@ use strongroom_domain::people::{Person, UserNames};
 use strongroom_domain::policy;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
-use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::ties::assignments::{AssignedBy, Assignment};
 use strongroom_protocol::proto::{
-    AssignmentFacts, Departure, DeviceFacts, KeyFacts, ListLapsedResponse, MachineFacts, NameFacts,
-    PersonFacts,
+    AssignmentFacts, Departure, DeviceFacts, KeyFacts, MachineFacts, NameFacts, PersonFacts,
 };
 use strongroom_values::ids::{MachineId, Timestamp, UserName};
 use strongroom_values::key_state::KeyState;
@@ -197,11 +196,14 @@ pub(super) fn person(rows: &dyn Rows, name: &UserName) -> Result<PersonFacts, St
     })
 }
 
-/// One page of the users who do not get all current keys of a machine that has named them.
-pub(super) fn lapsed(rows: &dyn Rows, after: &str, at: Timestamp) -> Result<ListLapsedResponse, StateError> {
-    let page: Vec<Computer> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
+/// The users who do not get all current keys of `machine`, although it has named them.
+pub(super) fn lapsed(
+    rows: &dyn Rows,
+    machine: &Computer,
+    at: Timestamp,
+) -> Result<Vec<AssignmentFacts>, StateError> {
     let mut assignments = Vec::new();
-    for machine in page.iter().filter(|machine| machine.access.current().next().is_some()) {
+    if machine.access.current().next().is_some() {
         let (computer, keys) = (&machine.access, keys_of(rows, &machine.id)?);
         let keys = Vec::from_iter(computer.current_keys(&keys));
         for person in Assignee::all(computer) {
@@ -225,8 +227,7 @@ pub(super) fn lapsed(rows: &dyn Rows, after: &str, at: Timestamp) -> Result<List
             assignments.extend(own.into_iter().map(|own| assignment(&machine.id, own)));
         }
     }
-    let next = page.last().filter(|_| page.len() == PAGE_MACHINES).map(|last| last.id.to_string());
-    Ok(ListLapsedResponse { assignments, next: next.unwrap_or_default() })
+    Ok(assignments)
 }
 
 /// Whether a current user lacks a key that they may need.

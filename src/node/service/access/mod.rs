@@ -26,6 +26,7 @@ use strongroom_protocol::proto::{
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ResumeTiesRequest,
     ResumeTiesResponse, ShowMachineRequest, ShowPersonRequest,
 };
+use strongroom_store::view::View;
 use strongroom_util::shell;
 use strongroom_values::ids::{DeviceId, Invalid, KeyId, LOCAL_DOMAIN, MachineId, UserName};
 use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
@@ -33,6 +34,7 @@ use strongroom_values::limits::PEOPLE_PER_ENTRY_MAX;
 use super::authz::Caller;
 use super::corrections::CORRECTIONS;
 use super::error::{unexpected, unknown_machine};
+use super::paging;
 use super::{Service, ServiceError, machines, now, wire};
 use crate::raft::{Committed, NodeError};
 
@@ -128,11 +130,17 @@ impl Service {
         request: ListLapsedRequest,
     ) -> Result<ListLapsedResponse, ServiceError> {
         self.authorize(caller, Operation::ReadAssignments)?;
-        let after = request.after;
-        if after.is_empty() {
+        let first = paging::place(&request.after)?;
+        if first.is_none() {
             self.catch_up().await;
         }
-        Ok(self.read_state(move |view| Ok(facts::lapsed(view, &after, now())?)).await?)
+        let read = move |view: &View| {
+            Ok(paging::page(view, first, facts::PAGE_MACHINES, |rows, machine| {
+                facts::lapsed(rows, machine, now())
+            })?)
+        };
+        let (assignments, next) = self.read_state(read).await?;
+        Ok(ListLapsedResponse { assignments, next })
     }
 
     /// Why `user` does or does not get the current key of `machine`. The caller must have found the machine by that user.

@@ -3,7 +3,7 @@
 use strongroom_domain::callers::Operation;
 use strongroom_domain::callers::reason::{Problem, Reason};
 use strongroom_domain::computers::{Computer, keys_of};
-use strongroom_domain::state::{Rows, RowsExt as _, StateError};
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::proto::{ListUnassignedRequest, ListUnassignedResponse, UnassignedMachine};
 use strongroom_values::ids::Timestamp;
 
@@ -12,6 +12,7 @@ use super::problems::key_that_needs_a_user;
 use super::proposals;
 use super::reasons::Assignee;
 use crate::service::authz::Caller;
+use crate::service::paging;
 use crate::service::{Service, ServiceError, now};
 
 impl Service {
@@ -22,17 +23,14 @@ impl Service {
         ListUnassignedRequest { after }: ListUnassignedRequest,
     ) -> Result<ListUnassignedResponse, ServiceError> {
         self.authorize(caller, Operation::ReadAssignments)?;
-        if after.is_empty() {
+        let first = paging::place(&after)?;
+        if first.is_none() {
             self.catch_up().await;
         }
         let read = self.read_state(move |view| {
-            let (page, mut machines) =
-                (view.rows::<Computer>(&[], Some(after.as_bytes()), PAGE_MACHINES)?, Vec::new());
-            for machine in page.iter().filter(|machine| !machine.id.is_stand_in()) {
-                machines.extend(unassigned(view, machine, now())?);
-            }
-            let next = page.last().filter(|_| page.len() == PAGE_MACHINES).map(|last| last.id.to_string());
-            Ok(ListUnassignedResponse { machines, next: next.unwrap_or_default() })
+            let (machines, next) =
+                paging::page(view, first, PAGE_MACHINES, |rows, machine| unassigned(rows, machine, now()))?;
+            Ok(ListUnassignedResponse { machines, next })
         });
         Ok(read.await?)
     }
@@ -44,7 +42,7 @@ fn unassigned(
     at: Timestamp,
 ) -> Result<Option<UnassignedMachine>, StateError> {
     let computer = &machine.access;
-    let keys = keys_of(rows, &machine.id)?;
+    let keys = if machine.id.is_stand_in() { Vec::new() } else { keys_of(rows, &machine.id)? };
     let Some(current) = key_that_needs_a_user(computer, &keys) else { return Ok(None) };
     if !computer.holders(rows, &current.key, at)?.is_empty() {
         return Ok(None);

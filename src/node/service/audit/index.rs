@@ -50,6 +50,8 @@ impl SharedTrailIndex {
         let left =
             if filter.machines.is_empty() { Arc::default() } else { self.keys_that_left(&view, changes)? };
         let (bookmark, index) = &*lock(&self.index);
+        // The index may be ahead of the first view by now.
+        let view = node.view()?;
         let places = bookmark.has_database_of(&view.bookmark()).then(|| index.places(&view, filter, &left));
         Ok(places.transpose()?.flatten().map(Arc::from))
     }

@@ -7,7 +7,6 @@ mod verify;
 use std::cmp::Reverse;
 
 use strongroom_domain::callers::Operation;
-use strongroom_domain::computers::Computer;
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::Action;
 use strongroom_domain::import_log::ImportLog;
@@ -27,6 +26,7 @@ use strongroom_values::secrets::check_is_none;
 
 use super::access::{facts, one_of};
 use super::authz::Caller;
+use super::paging;
 use super::{Service, ServiceError, now, wire};
 
 /// The changes of a machine that are corrections.
@@ -68,19 +68,16 @@ impl Service {
         request: ListDeparturesRequest,
     ) -> Result<ListDeparturesResponse, ServiceError> {
         self.authorize(caller, Operation::ReadAssignments)?;
-        let after = request.after;
-        if after.is_empty() {
+        let first = paging::place(&request.after)?;
+        if first.is_none() {
             self.catch_up().await;
         }
         let read = self.read_state(move |view| {
-            let (page, policy): (Vec<Computer>, _) =
-                (view.rows(&[], Some(after.as_bytes()), PAGE_ROWS)?, policy::policy(view)?);
-            let next = page.last().filter(|_| page.len() == PAGE_ROWS).map(|last| last.id.to_string());
-            let mut machines = Vec::new();
-            for Computer { access, .. } in &page {
-                machines.extend(facts::departure(view, access, &policy, now())?);
-            }
-            Ok(ListDeparturesResponse { machines, next: next.unwrap_or_default() })
+            let policy = policy::policy(view)?;
+            let (machines, next) = paging::page(view, first, PAGE_ROWS, |rows, machine| {
+                facts::departure(rows, &machine.access, &policy, now())
+            })?;
+            Ok(ListDeparturesResponse { machines, next })
         });
         Ok(read.await?)
     }

@@ -1,13 +1,10 @@
 //! Corrections that may concern every machine. Each call reads one page of this replica, commits what it finds there,
 //! and says where the next call goes on. So no call takes long, and any node can take the next one.
 
-use std::ops::ControlFlow;
-use std::str::FromStr;
-
 use strongroom_domain::audit::facts::Facts;
 use strongroom_domain::audit::{self, AUDIT_PAGE_MAX, Event as _};
+use strongroom_domain::computers::ComputerEvent;
 use strongroom_domain::computers::past::MachinePast;
-use strongroom_domain::computers::{Computer, ComputerEvent};
 use strongroom_domain::corrections::Correction;
 use strongroom_domain::dispatch::Action;
 use strongroom_domain::filing::KeyEvent;
@@ -15,11 +12,10 @@ use strongroom_domain::filing::refile::REFILED_PER_ENTRY_MAX;
 use strongroom_domain::import_log::ImportLog;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::people::{Person, UserNames};
-use strongroom_domain::state::{Rows, RowsExt as _, StateError, ahead};
+use strongroom_domain::state::{Rows, RowsExt as _, StateError};
 use strongroom_domain::ties::TieEvent;
 use strongroom_domain::trail::{AuditEvent, AuditRecord};
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
-use strongroom_store::view::View;
 use strongroom_values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 
 use super::PAGE_ROWS;
@@ -27,6 +23,7 @@ use crate::raft::NodeError;
 use crate::service::access::one_of;
 use crate::service::authz::Caller;
 use crate::service::machines::waiting_users;
+use crate::service::paging::{page, place};
 use crate::service::{Service, ServiceError};
 
 /// Fewest characters by which an import is named.
@@ -53,11 +50,10 @@ impl Service {
                     last.map_or_else(|| AT_MACHINES.to_owned(), |id| id.to_string()),
                 ));
             };
-            let is_named = |row: &Computer, _: &dyn Rows| {
-                Ok(row.access.rests_on(import) || row.access.labels_rest_on(import))
-            };
-            let (found, next) = machines_where(view, first, is_named)?;
-            Ok((Vec::new(), found, next.map(|next| format!("{AT_MACHINES}{next}")).unwrap_or_default()))
+            let (found, next) = page(view, first, REFILED_PER_ENTRY_MAX, |_, row| {
+                Ok((row.access.rests_on(import) || row.access.labels_rest_on(import)).then(|| row.id.clone()))
+            })?;
+            Ok((Vec::new(), found, if next.is_empty() { next } else { format!("{AT_MACHINES}{next}") }))
         });
         let (keys, machines, next) = read.await?;
         // The last step is committed in any case, so that an import of nothing counts as undone too.
@@ -92,13 +88,13 @@ impl Service {
         let read = self.read_state(move |view| {
             let names = UserNames::in_force(view, &meant)?;
             let all: Vec<_> = names.iter().cloned().collect();
-            let is_named = |machine: &Computer, rows: &dyn Rows| {
+            let found = page(view, first, REFILED_PER_ENTRY_MAX, |rows, machine| {
                 let mut reported = machine.report.iter().flat_map(|record| &record.report.users);
-                Ok(reported.any(|user| all.contains(user))
+                let is_named = reported.any(|user| all.contains(user))
                     || machine.access.mentions(&all)
-                    || MachinePast::read(rows, &machine.id)?.mentions(&all))
-            };
-            let found = machines_where(view, first, is_named)?;
+                    || MachinePast::read(rows, &machine.id)?.mentions(&all);
+                Ok(is_named.then(|| machine.id.clone()))
+            })?;
             Ok((found, Person::named(view, &meant)?.is_some()))
         });
         let ((machines, next), has_account) = read.await?;
@@ -107,7 +103,7 @@ impl Service {
             machines.iter().map(|id| change(id.to_string(), format!("{name} is removed"))).collect();
         let mut steps: Vec<Vec<MachineId>> =
             Some(machines).filter(|machines| !machines.is_empty()).into_iter().collect();
-        if next.is_none() {
+        if next.is_empty() {
             steps.push(Vec::new());
             changes.extend(
                 has_account.then(|| {
@@ -121,11 +117,7 @@ impl Service {
             )
             .await?;
         }
-        Ok(CorrectionStep {
-            changes,
-            next: next.map(|next| next.to_string()).unwrap_or_default(),
-            waiting_users: None,
-        })
+        Ok(CorrectionStep { changes, next, waiting_users: None })
     }
 
     fn meant_import(&self, typed: &str) -> Result<RequestId, ServiceError> {
@@ -158,12 +150,6 @@ impl Service {
     }
 }
 
-/// Where a step begins; `None` for the first.
-fn place<T: FromStr>(after: &str) -> Result<Option<T>, Invalid> {
-    let place = Some(after).filter(|after| !after.is_empty()).map(str::parse).transpose();
-    place.map_err(|_| Invalid::new("after", "the value of `next` from the previous response"))
-}
-
 /// The keys of `import` that one step takes, and the id after which the next step begins.
 fn keys_of_import(
     rows: &dyn Rows,
@@ -176,25 +162,6 @@ fn keys_of_import(
     let last =
         found.get(REFILED_PER_ENTRY_MAX - 1).copied().or(page.get(PAGE_ROWS - 1).map(|row| row.key_id));
     Ok((found, last))
-}
-
-/// The machines that one step takes, and the number at which the next step begins.
-fn machines_where(
-    view: &View,
-    first: Option<u32>,
-    is_wanted: impl Fn(&Computer, &dyn Rows) -> Result<bool, StateError>,
-) -> Result<(Vec<MachineId>, Option<u32>), StateError> {
-    let mut found = Vec::new();
-    let next = ahead::page(view, first.unwrap_or(0), &mut |_, machine: Computer, rows| {
-        found.extend(is_wanted(&machine, rows)?.then_some(machine.id));
-        Ok(if found.len() < REFILED_PER_ENTRY_MAX {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        })
-    })?;
-    found.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
-    Ok((found, next))
 }
 
 /// What the records of `by` after the record `audited` say that an undo has changed.

@@ -121,8 +121,13 @@ impl Service {
         filter.domains = policy.domains;
         let Some(kept) = self.whole_census(patience).await? else { return Ok(None) };
         let is_by_report = matches!(order, LineOrder::OldestReport | LineOrder::NewestReport);
-        let needs_pass = past
-            .is_some_and(|past| !kept.has_past(past) || !kept.has_groups_of(past) || filter.user.is_some());
+        // During a recount, the census lacks the numbers by which the times of reports are found.
+        let needs_pass = past.is_some_and(|past| {
+            (is_by_report && kept.is_recounted)
+                || !kept.has_past(past)
+                || !kept.has_groups_of(past)
+                || filter.user.is_some()
+        });
         let (census, day) = match past {
             Some(past) if is_by_report || needs_pass => {
                 let Ok(counted) = timeout(patience, self.count_once(past, &kept, needs_pass)).await else {

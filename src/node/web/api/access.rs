@@ -77,7 +77,7 @@ pub(super) async fn change_machine(call: ApiCall) -> ApiResult {
 /// List the users who have lapsed, or who do not get every current key of their machine
 #[utoipa::path(get, path = "/api/v1/assignments/lapsed",
     params(("after" = Option<String>, Query, description = "The field next of the page before.")),
-    responses((status = OK, description = "Those of 256 computers. Go on until next is null.", body = ListLapsedResponse)))]
+    responses((status = OK, description = "A page, which may be empty. Go on until next is null.", body = ListLapsedResponse)))]
 pub(super) async fn list_lapsed(call: ApiCall) -> ApiResult {
     let [after] = call.parameters(["after"])?;
     let caller = call.caller(Operation::ReadAssignments);
@@ -88,7 +88,7 @@ pub(super) async fn list_lapsed(call: ApiCall) -> ApiResult {
 /// List the computers in use whose current key goes to nobody
 #[utoipa::path(get, path = "/api/v1/assignments/missing",
     params(("after" = Option<String>, Query, description = "The field next of the page before.")),
-    responses((status = OK, description = "Those among 256 computers. Go on until next is null.", body = ListUnassignedResponse)))]
+    responses((status = OK, description = "A page, which may be empty. Go on until next is null.", body = ListUnassignedResponse)))]
 pub(super) async fn list_unassigned(call: ApiCall) -> ApiResult {
     let [after] = call.parameters(["after"])?;
     let caller = call.caller(Operation::ReadAssignments);

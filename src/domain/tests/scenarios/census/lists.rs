@@ -77,7 +77,9 @@ proptest! {
         let needs_pass = filter.user.is_some();
         let counted;
         let selection = if let Some(day) = past.filter(|_| !by_pass && !needs_pass) {
-            counted = kept.with_reports_of(day, || Ok::<_, strongroom_domain::state::StateError>(state.clone())).unwrap();
+            let mut numbered = Numbered::default();
+            numbered.copy(state);
+            counted = kept.with_reports_of(day, || Ok::<_, strongroom_domain::state::StateError>(numbered.clone())).unwrap();
             counted.select(past, &scope, &filter)
         } else if past.is_some() && (needs_pass || matches!(order, LineOrder::OldestReport | LineOrder::NewestReport)) {
             counted = KeptCensus::count(bundles.iter().cloned().map(Ok::<_, ()>), &query, rules.clone()).unwrap();

@@ -13,7 +13,7 @@ use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
 
 const PATH: &str = "/computers/proposals";
-/// A page ends with the computer that brings it to this many proposals.
+/// A page ends with the part of the list that brings it to this many proposals.
 const PROPOSALS_MIN: usize = 500;
 /// Separates the parts of a checkbox's value. No key ID and no computer's ID has it.
 const SEPARATOR: char = '|';
@@ -65,16 +65,11 @@ impl<'a> ProposalsPage<'a> {
         let (mut machines, mut next, mut count) = (Vec::new(), v.field("after").to_owned(), 0);
         loop {
             let part = access::unassigned(by, next).await?;
-            for machine in part.machines.into_iter().filter(|machine| !machine.proposals.is_empty()) {
-                if count >= PROPOSALS_MIN {
-                    let next = machines.last().map(|last: &UnassignedMachine| last.machine.clone());
-                    return Ok(Self { v, machines, next: next.unwrap_or_default() });
-                }
-                count += machine.proposals.len();
-                machines.push(machine);
-            }
+            count += part.machines.iter().map(|machine| machine.proposals.len()).sum::<usize>();
+            machines.extend(part.machines.into_iter().filter(|machine| !machine.proposals.is_empty()));
             next = part.next;
-            if next.is_empty() {
+            if next.is_empty() || count >= PROPOSALS_MIN {
+                machines.sort_by(|one: &UnassignedMachine, other| one.machine.cmp(&other.machine));
                 return Ok(Self { v, machines, next });
             }
         }
@@ -131,7 +126,7 @@ impl<'a> ProposalsPage<'a> {
 }
 
 impl PageRequest {
-    /// The page of the proposals that follow the computer `after`.
+    /// The page of the proposals that begins at the place `after`.
     fn proposals_after(&self, after: &str) -> String {
         self.link(PATH, &[], ("after", after))
     }

@@ -35,6 +35,7 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
         page.machines.extend(part.machines);
         page.next = part.next;
         if page.next.is_empty() || page.machines.len() >= ROWS_MIN {
+            page.machines.sort_by(|one, other| one.machine.cmp(&other.machine));
             return answer(&page, None);
         }
     }
