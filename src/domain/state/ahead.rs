@@ -29,7 +29,7 @@ pub fn read<R: Row>(
     visit: Visit<'_, R>,
 ) -> Result<u32, StateError> {
     let mut ahead =
-        ReadAhead { tables, numbers: numbers.clone(), name: Key::new(), windows: RefCell::default() };
+        ReadAhead { tables, numbers: numbers.clone(), name: Key::new(), fetched: RefCell::default() };
     for number in numbers.clone() {
         ahead.numbers.start = number;
         let Some(value) = ahead.get(R::TABLE as u8, &number.to_be_bytes())? else { continue };
@@ -64,12 +64,12 @@ struct ReadAhead<'a> {
     numbers: Range<u32>,
     /// The term of its name.
     name: Key,
-    windows: RefCell<[Window; Table::NUMBERED.len()]>,
+    fetched: RefCell<[Fetched; Table::NUMBERED.len()]>,
 }
 
 /// All rows of one table from the present number up to, but not including, `end`.
 #[derive(Default)]
-struct Window {
+struct Fetched {
     rows: Vec<(Bytes, Bytes)>,
     end: u32,
 }
@@ -85,16 +85,16 @@ impl ReadAhead<'_> {
         let Range { start, end } = self.numbers;
         let place = Table::NUMBERED.iter().position(|own| *own as u8 == table);
         let Some(place) = place.filter(|_| key.starts_with(&start.to_be_bytes())) else { return Ok(None) };
-        let window = &mut self.windows.borrow_mut()[place];
+        let fetched = &mut self.fetched.borrow_mut()[place];
         // For a single computer, the store's filter spares most reads.
-        if start >= window.end && end - start > 1 {
+        if start >= fetched.end && end - start > 1 {
             let rows =
                 self.tables.between(table, &start.to_be_bytes()[..]..&end.to_be_bytes()[..], AHEAD_ROWS)?;
             let cut_at = rows.get(AHEAD_ROWS - 1).and_then(|(key, _)| key.first_chunk().copied());
-            *window = Window { end: cut_at.map_or(end, u32::from_be_bytes), rows };
+            *fetched = Fetched { end: cut_at.map_or(end, u32::from_be_bytes), rows };
         }
-        let rows = &window.rows[window.rows.partition_point(|(own, _)| own[..] < *key)..];
-        Ok((start < window.end).then(|| pick(rows)))
+        let rows = &fetched.rows[fetched.rows.partition_point(|(own, _)| own[..] < *key)..];
+        Ok((start < fetched.end).then(|| pick(rows)))
     }
 }
 
