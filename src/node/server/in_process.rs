@@ -108,6 +108,9 @@ impl Fixture {
     pub(crate) async fn initialize(&self, id: NodeId) {
         let (_, recipient) = crate::seal::offline_identity();
         initialize(&self.config(id), recipient, false).await.unwrap();
+        // On a busy host, the lock may outlast that call for a moment.
+        let lock = self.config(id).data_dir.join("log/LOCK");
+        until("the log is free", || std::fs::File::open(&lock).unwrap().try_lock().is_ok()).await;
     }
 
     pub(crate) async fn serve(&self, id: NodeId) -> Running {
